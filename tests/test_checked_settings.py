@@ -124,6 +124,7 @@ def test_settings_given_as_text_are_converted() -> None:
     assert Limits(page_rows="5").page_rows == 5
 
 
+@pytest.mark.slow
 def test_unusual_settings_that_work_stay_valid() -> None:
     assert Timing(evict_after_us=math.inf).evict_after_us == math.inf
     assert Network(group_host=None, faults=None) == Network()

@@ -53,6 +53,7 @@ def modules_under(prefixes: Iterable[str], loaded: str) -> list[str]:
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.anyio
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])
 async def test_client_loads_no_server_code_on_import_or_when_connected(

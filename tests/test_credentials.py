@@ -107,6 +107,7 @@ def test_claims_str_is_readable() -> None:
     assert str(Claims("x", 0)) == "x may do nothing"
 
 
+@pytest.mark.slow
 @given(
     st.text(min_size=1, max_size=10).filter(str.strip).filter(str.isprintable),
     st.lists(st.sampled_from(["read", "sell", "receive", "count", "operate"]), min_size=1),

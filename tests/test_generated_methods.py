@@ -10,6 +10,7 @@ import pytest
 from generate_methods import PACKAGE, generate
 
 
+@pytest.mark.slow
 def test_generated_methods_are_current() -> None:
     for path, text in generate().items():
         wanted, found = (ast.parse(each).body[-1] for each in (text, path.read_text("utf-8")))

@@ -6,6 +6,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 OPTIONAL = {"distinv.files", "distinv.web", "distinv.cli", "distinv.testing"}
 
 PROGRAM = """
@@ -33,6 +35,7 @@ print(*sys.modules)
 """
 
 
+@pytest.mark.slow
 def test_cluster_client_and_store_load_no_optional_part(tmp_path: Path) -> None:
     output = subprocess.check_output([sys.executable, "-c", PROGRAM], cwd=tmp_path, text=True)
     loaded = set(output.split())

@@ -53,6 +53,7 @@ def like_windows(monkeypatch):
         monkeypatch.setattr(platforms, name, False)
 
 
+@pytest.mark.slow
 def test_posix_only_names_are_in_platforms_or_guarded():
     found = {}
     for path in PACKAGE.rglob("*.py"):
@@ -118,6 +119,7 @@ async def test_killed_server_on_windows_rejoins_if_its_port_stays_bound(monkeypa
             assert len(await servers.wait_converged()) == 3
 
 
+@pytest.mark.slow
 def test_only_platforms_uses_is_windows():
     users = [path.name for path in PACKAGE.rglob("*.py") if b"IS_WINDOWS" in path.read_bytes()]
     assert users == ["platforms.py"]
@@ -130,6 +132,7 @@ def test_interpreter_bypasses_the_launcher_only_on_windows(monkeypatch):
     assert platforms.interpreter() == ("base.exe", {"__PYVENV_LAUNCHER__": sys.executable})
 
 
+@pytest.mark.slow
 def test_demo_on_windows_uses_the_selector_loop(like_windows, monkeypatch):
     run = Mock(return_value=0)
     monkeypatch.setattr("anyio.run", run)

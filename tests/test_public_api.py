@@ -8,12 +8,14 @@ import pytest
 from public_api import LISTING, accepts, breaking_changes, entries, make_listing
 
 
+@pytest.mark.slow
 def test_released_api_is_still_supported() -> None:
     released = entries(LISTING.read_text("utf-8"))
     assert len(released) > 1_000
     assert breaking_changes(released) == []
 
 
+@pytest.mark.slow
 def test_regenerated_api_listing_is_compatible_and_keeps_deprecated_names() -> None:
     listing = entries(make_listing("distinv.inventory.calls.MAIN\ndistinv.Removed\n"))
     assert breaking_changes(listing) == []
@@ -23,6 +25,7 @@ def test_regenerated_api_listing_is_compatible_and_keeps_deprecated_names() -> N
     assert "idempotency_key=..." in ship
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("line", "problem"),
     [

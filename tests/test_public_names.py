@@ -63,6 +63,7 @@ def test_mypy_rejects_misspelled_export_and_accepts_the_others(tmp_path: Path) -
     ]
 
 
+@pytest.mark.slow
 def test_names_load_from_a_zip_file_without_sources(tmp_path: Path) -> None:
     with zipfile.ZipFile(tmp_path / "frozen.zip", "w") as archive:
         for name in ("__init__", "_util/__init__", "_util/lazy", "_util/messages", "errors"):
@@ -77,6 +78,7 @@ def test_names_load_from_a_zip_file_without_sources(tmp_path: Path) -> None:
     assert names == ["NotFound", *distinv.__all__]
 
 
+@pytest.mark.slow
 def test_import_report_is_available_from_model_without_a_warning() -> None:
     program = """
 import pickle, sys, typing

@@ -57,6 +57,7 @@ def collect(tmp_path_factory):
     return collect
 
 
+@pytest.mark.slow
 def test_sample_has_every_written_value_and_follows_its_name(collect):
     sample = collect("--sample=a")
     assert sample["pinned"] == ["7", "345"]
@@ -71,6 +72,7 @@ def test_sample_has_every_written_value_and_follows_its_name(collect):
     assert collect("--sample=b")["seeds"] != sample["seeds"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("option", ["--all", "test_cases.py::test_pinned"])
 def test_all_cases_run_on_request(collect, option):
     assert len(collect(option)["pinned"]) == 101

@@ -114,6 +114,7 @@ def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
             store.receive({"MUG": 1})
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("shop")
 def test_time_in_the_ledger_selects_exactly_its_entry(capsys: pytest.CaptureFixture[str]) -> None:
     def times(*options: str) -> list[str]:
@@ -126,6 +127,7 @@ def test_time_in_the_ledger_selects_exactly_its_entry(capsys: pytest.CaptureFixt
     assert f"up to seq 2 ({first})" in capsys.readouterr().out
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("shop")
 @pytest.mark.parametrize(
     "command", ["ledger --file shop --since", "archive --store shop --to old --before"]
@@ -152,6 +154,7 @@ def test_import_rejects_a_line_in_the_repeated_hour(tmp_path: Path) -> None:
         assert store.level("MUG").on_hand == 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "zone", ["Europe/Berln", "Europe", "CEST", ":Berlin", "/no/zone", "+01:00"]
 )

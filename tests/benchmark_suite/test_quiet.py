@@ -36,6 +36,7 @@ def run(monkeypatch, run_in_virtual_time):
     return run
 
 
+@pytest.mark.slow
 def test_part_and_each_turn_wait_until_the_machine_is_quiet(run):
     found = run([90, 50, 2, 3, 80, 4], wait_s=60)["runs"]["part"]
     assert found["busy_shares"] == [0.02, 0.03, 0.04]

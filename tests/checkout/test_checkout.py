@@ -294,6 +294,7 @@ def test_checkout_refuses_invalid_arguments(store, checkout):
         Checkout(store, "web")
 
 
+@pytest.mark.slow
 @pytest.mark.anyio
 @pytest.mark.parametrize("anyio_backend", [jumping_clock("asyncio"), jumping_clock("trio")])
 async def test_concurrent_clicks_reserve_and_ship_once(anyio_backend):

@@ -40,6 +40,7 @@ def at(location, units=1):
     return [Line("MUG", units, location)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", sweep(range(200), default=4))
 def test_books_equal_the_shelves_of_two_locations(seed, tmp_path):
     ParcelHistory(seed, tmp_path, Checkout).run(steps=80)

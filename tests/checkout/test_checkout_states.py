@@ -28,6 +28,7 @@ TWO = {"MUG": 2}
 THREE = {"MUG": 3}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", sweep(range(200), default=4, always=[3]))
 def test_books_equal_the_shelf_after_a_random_history(seed, tmp_path):
     RandomShop(seed, tmp_path, Checkout).run(steps=60)
@@ -428,6 +429,7 @@ def test_requests_of_an_order(store, checkout, clock, requests_of, length):
     assert requests_of(checkout.ship, 1, basket, occurred_at=clock.later()) == 2
 
 
+@pytest.mark.slow
 def test_idle_reconciler_only_lists_the_orders(store, checkout, requests_of):
     store.receive({"MUG": 4_000})
     for first in range(0, 5_000, 500):

@@ -23,6 +23,7 @@ echo "${COMPREPLY[*]}"
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shell", SHELLS)
 def test_completion_script_has_valid_syntax(
     distinv: CommandLine, shell: str, tmp_path: Path
@@ -35,6 +36,7 @@ def test_completion_script_has_valid_syntax(
     subprocess.run([shell, "-n", str(script)], check=True)
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(which("bash") is None, reason="bash is not installed")
 @pytest.mark.parametrize(
     ("typed", "completed"),

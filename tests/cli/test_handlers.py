@@ -123,6 +123,7 @@ def ignored_options(parser):
     return [each.dest for each in own if not has_effect(each)]
 
 
+@pytest.mark.slow
 def test_every_builder_has_a_subcommand():
     made = [call_of(parser, form) for parser in COMMANDS.values() for form in forms_of(parser)]
     missing = (calls.BUILDERS | query_builders.BUILDERS).keys() - {each[0] for each in made if each}
@@ -134,6 +135,7 @@ def test_every_option_reaches_an_argument(name):
     assert ignored_options(COMMANDS[name]) == LOCAL.get(name, []), "name the parameter in `dest`"
 
 
+@pytest.mark.slow
 def test_every_subcommand_that_writes_takes_an_idempotency_key():
     for name, parser in COMMANDS.items():
         made = [call_of(parser, form) for form in forms_of(parser)]

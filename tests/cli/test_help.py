@@ -63,6 +63,7 @@ def test_every_argument_has_help() -> None:
     assert [(command, action.dest) for command, action in arguments() if not action.help] == []
 
 
+@pytest.mark.slow
 def test_help_shows_every_parser_default() -> None:
     for parser in parsers(make_parser()):
         printed = unwrapped(parser.format_help())
@@ -72,6 +73,7 @@ def test_help_shows_every_parser_default() -> None:
                 assert help_with_default(action) in printed, (parser.prog, action.dest)
 
 
+@pytest.mark.slow
 def test_help_describes_defaults_that_are_computed_later() -> None:
     undescribed = [
         (command, action.dest)
@@ -90,18 +92,21 @@ def test_defaults_in_help_match_the_configuration(distinv: CommandLine) -> None:
     assert f"port {config.network.port} " in unwrapped(distinv("serve", "--help").out)
 
 
+@pytest.mark.slow
 def test_help_never_shows_values_from_the_environment(monkeypatch: pytest.MonkeyPatch) -> None:
     for variable in ("DISTINV_KEY", "DISTINV_CLUSTER", "OTEL_EXPORTER_OTLP_ENDPOINT"):
         monkeypatch.setenv(variable, "s3cret")
     assert not any("s3cret" in each.format_help() for each in parsers(make_parser()))
 
 
+@pytest.mark.slow
 def test_help_fits_80_columns() -> None:
     for parser in parsers(make_parser()):
         _, _, after_usage = parser.format_help().partition("\n\n")
         assert max(map(len, after_usage.splitlines())) <= 80, parser.prog
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("words", "usage"),
     [

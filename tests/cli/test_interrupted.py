@@ -34,6 +34,7 @@ def backend(request: pytest.FixtureRequest) -> str:
     return str(request.param)
 
 
+@pytest.mark.slow
 def test_interrupt_after_sending_reports_an_unknown_outcome(
     shop: CommandLine, backend: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -75,6 +76,7 @@ def test_error_warns_that_an_earlier_run_with_the_key_may_have_succeeded(
 AGAIN = "Import the unchanged file again; lines that were already applied will be skipped.\n"
 
 
+@pytest.mark.slow
 def test_interrupted_import_can_be_repeated(
     shop: CommandLine, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:

@@ -117,6 +117,7 @@ def test_missing_backend_says_what_to_install(
     assert ran.err == f"distinv: {backend} is not installed: pip install 'distinv[{backend}]'\n"
 
 
+@pytest.mark.slow
 def test_every_command_has_help(distinv: CommandLine) -> None:
     overview = distinv("--help").out
     commands = re.findall(r"^  (\w[\w-]*)", overview, re.MULTILINE)

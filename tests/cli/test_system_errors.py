@@ -20,6 +20,7 @@ def test_os_error_of_a_command_is_not_reported_as_a_failure_to_print(capsys, mon
     assert capsys.readouterr().err == f"distinv: OSError: {error}\n"
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(not os.path.exists("/dev/full"), reason="needs /dev/full")
 @pytest.mark.parametrize(
     "command",

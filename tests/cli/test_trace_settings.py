@@ -29,6 +29,7 @@ def exported_names(monkeypatch: pytest.MonkeyPatch, **variables: str) -> list[st
     return names
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("variables", "names"),
     [

@@ -86,6 +86,7 @@ def test_unusable_transport_is_a_usage_error(distinv: CommandLine, name: str, me
     assert message in ran.err
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("tunnel")
 def test_doctor_probes_with_the_chosen_transport(distinv: CommandLine) -> None:
     address = f"127.0.0.1:{free_port()}"

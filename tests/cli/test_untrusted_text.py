@@ -109,6 +109,7 @@ def test_sanitizing_tests_account_for_every_command(distinv: CommandLine) -> Non
     assert known == set(commands)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", NAMES)
 def test_tables_sanitize_untrusted_names(name: str, shop: CommandLine, output: str) -> None:
     """For example, `aisle[/3]` must not be parsed as markup, nor `rack:key:1` as an emoji."""
@@ -135,6 +136,7 @@ def test_shortfalls_sanitize_untrusted_names(name: str, shop: CommandLine, outpu
     assert shop("receive", f"{sku}=1").status == 0
 
 
+@pytest.mark.slow
 def test_notices_and_barcodes_sanitize_untrusted_names(shop: CommandLine) -> None:
     sku = f"late {ESCAPE}"
     check(shop("items", "put", sku, "--barcode", ESCAPE), ESCAPE)
@@ -176,6 +178,7 @@ def test_log_formatter_sanitizes_control_characters() -> None:
     assert rest[-1] == f"ValueError: {SHOWN[ESCAPE]}"
 
 
+@pytest.mark.slow
 def test_only_the_output_module_prints() -> None:
     """Text that bypasses `output.py` could control the terminal."""
     folder = Path(command.__file__).parent

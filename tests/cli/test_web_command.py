@@ -95,6 +95,7 @@ def test_web_reports_an_unusable_bind_address(shop: CommandLine, bind: str, mess
     assert message in shop("web", "--bind", bind).err
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("words", "needs_credential", "direct", "allowed"),
     [
@@ -116,6 +117,7 @@ def test_web_warns_if_anonymous_requests_have_rights(
     assert ("without a credential" in caplog.text) != needs_credential
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("words", "address"),
     [
@@ -129,6 +131,7 @@ def test_web_rejects_invalid_access_options(words: str, address: str) -> None:
         web._access(make_parser().parse_args(f"web --cluster a {words}".split()), address)
 
 
+@pytest.mark.slow
 def test_web_warns_if_an_allowed_origin_gets_anonymous_rights(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
@@ -146,6 +149,7 @@ def test_web_warns_if_an_allowed_origin_gets_anonymous_rights(
     assert "every page of https://shop.example" in caplog.text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("address", "needs_credential"), [("::1", False), ("::", True)])
 def test_web_treats_ipv6_addresses_like_ipv4_ones(address: str, needs_credential: bool) -> None:
     words = f"web --cluster a --bind [{address}]:8080 --allow-host [FD00::0:5]".split()

@@ -113,6 +113,7 @@ def test_successive_partitioned_clients_export_under_gevent(
     assert "MUG" in (tmp_path / "second.csv").read_text()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("caller", ["asyncio", "trio"])
 def test_blocking_client_works_inside_running_event_loop(
     server: str, caller: str, anyio_backend: str
@@ -126,6 +127,7 @@ def test_blocking_client_works_inside_running_event_loop(
     assert anyio.run(cell, backend=caller) == 99
 
 
+@pytest.mark.slow
 def test_interrupted_blocking_call_has_an_unknown_outcome(
     server: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -149,6 +151,7 @@ def test_interrupted_blocking_call_has_an_unknown_outcome(
                 client.ship({"MUG": 1}, idempotency_key="never sent")
 
 
+@pytest.mark.slow
 def test_blocking_client_retries_opening_after_failure(server: str, anyio_backend: str) -> None:
     problems = [ConfigError("no network yet")]
 
@@ -181,6 +184,7 @@ def test_loop_thread_passes_context_variables_and_stops(anyio_backend: str) -> N
         loop.call(span.get)
 
 
+@pytest.mark.slow
 @pytest.mark.anyio
 async def test_open_and_aclose_work_from_different_tasks() -> None:
     shop = GatedNetwork()

@@ -40,6 +40,7 @@ def test_leader_change_logs_one_line() -> None:
     ]
 
 
+@pytest.mark.slow
 def test_lasting_outage_and_recovery_are_logged() -> None:
     world, log = World(3), ConnectionLog("shop")
     world.answer(world.submit(b"0"))
@@ -61,6 +62,7 @@ def test_lasting_outage_and_recovery_are_logged() -> None:
     assert WARN_AFTER_US < 10 * SECOND
 
 
+@pytest.mark.slow
 def test_inventory_client_logs_each_leader(caplog: pytest.LogCaptureFixture) -> None:
     async def work() -> None:
         async with MemoryCluster() as cluster, cluster.client() as inventory:

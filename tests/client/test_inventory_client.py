@@ -62,6 +62,7 @@ async def test_discovery_is_limited_to_loopback_without_a_key(key: bytes | None)
 # --- Commands and queries ---------------------------------------------------------------------
 
 
+@pytest.mark.slow
 async def test_catalogue_methods() -> None:
     shop = GatedNetwork()
     async with shop.server(), shop.client() as inventory:
@@ -94,6 +95,7 @@ async def test_catalogue_methods() -> None:
         assert len(await inventory.list_locations()) == 1
 
 
+@pytest.mark.slow
 async def test_stock_methods() -> None:
     shop = GatedNetwork()
     async with shop.server(), shop.client(name="till 4") as inventory:
@@ -137,6 +139,7 @@ async def test_stock_methods() -> None:
         assert (digest.seq, len(digest.value)) == (11, 16)
 
 
+@pytest.mark.slow
 async def test_iter_levels_reads_all_pages(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("distinv.api.paging.PAGE_ROWS", 2)
     shop = GatedNetwork()
@@ -149,6 +152,7 @@ async def test_iter_levels_reads_all_pages(monkeypatch: pytest.MonkeyPatch) -> N
         assert [level.sku async for level in inventory.iter_levels("sku-3")] == ["sku-3"]
 
 
+@pytest.mark.slow
 async def test_cluster_returns_status_of_servers() -> None:
     shop = GatedNetwork()
     async with shop.server(server_name="north") as server, shop.client() as inventory:
@@ -164,6 +168,7 @@ async def test_cluster_returns_status_of_servers() -> None:
 # --- Reads ------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 async def test_local_read_waits_for_min_seq() -> None:
     shop = GatedNetwork()
     async with shop.server(), shop.client() as inventory:
@@ -241,6 +246,7 @@ async def test_client_must_be_open_and_can_be_entered_only_once() -> None:
 # --- Keys -------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 async def test_wrong_key_raises_permission_denied(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -278,6 +284,7 @@ async def test_entering_client_does_not_wait_for_servers() -> None:
             await inventory.cluster()
 
 
+@pytest.mark.slow
 async def test_call_succeeds_when_server_starts_later() -> None:
     shop = GatedNetwork()
     async with shop.client() as inventory, anyio.create_task_group() as group:
@@ -297,6 +304,7 @@ async def test_call_succeeds_when_server_starts_later() -> None:
 # --- Concurrency, cancellation and closing ----------------------------------------------------
 
 
+@pytest.mark.slow
 async def test_many_callers_share_a_client() -> None:
     shop = GatedNetwork()
     receipts: list[tuple[int, int, Receipt]] = []
@@ -315,6 +323,7 @@ async def test_many_callers_share_a_client() -> None:
         assert (await inventory.level("a")).on_hand == 500
 
 
+@pytest.mark.slow
 async def test_clients_with_same_seed_do_not_share_a_session() -> None:
     """If they did, they would reuse each other's command numbers and get each other's receipts."""
     shop = GatedNetwork()
@@ -325,6 +334,7 @@ async def test_clients_with_same_seed_do_not_share_a_session() -> None:
         assert [level.sku for level in (await other.receive({"b": 6})).levels] == ["b"]
 
 
+@pytest.mark.slow
 async def test_commands_take_effect_in_call_order() -> None:
     shop = GatedNetwork()
     seqs: list[int] = []
@@ -360,6 +370,7 @@ async def test_exception_in_client_block_propagates_unchanged() -> None:
     assert all(gate.left for gate in shop.gates)
 
 
+@pytest.mark.slow
 async def test_client_remains_usable_after_cancelled_call() -> None:
     shop = GatedNetwork()
     async with shop.server(), shop.client() as inventory:
@@ -388,6 +399,7 @@ async def test_cancelled_client_block_closes_the_transport() -> None:
         assert shop.gate.left
 
 
+@pytest.mark.slow
 async def test_closing_client_fails_calls_of_other_tasks() -> None:
     shop = GatedNetwork()
     ends: list[DistinvError] = []
@@ -431,6 +443,7 @@ async def test_transport_failure_fails_calls_but_not_the_application() -> None:
         await anyio.lowlevel.checkpoint()
 
 
+@pytest.mark.slow
 async def test_transport_failure_reports_sent_command_as_unknown() -> None:
     """A caller that waits later, as an import does, needs OutcomeUnknown and not PluginError."""
     shop = GatedNetwork()
@@ -463,6 +476,7 @@ async def lose_a_call(shop: GatedNetwork, inventory: InventoryClient, **options:
             # The process was paused, and the command timed out before it was sent. Try again.
 
 
+@pytest.mark.slow
 async def test_unknown_outcome_is_resolved_by_the_same_client() -> None:
     shop = GatedNetwork()
     async with shop.server(), shop.client() as inventory:
@@ -475,6 +489,7 @@ async def test_unknown_outcome_is_resolved_by_the_same_client() -> None:
         assert await inventory.resolve(key) == outcome
 
 
+@pytest.mark.slow
 async def test_unknown_outcome_is_resolved_by_a_later_client() -> None:
     shop = GatedNetwork()
     async with shop.server():
@@ -488,6 +503,7 @@ async def test_unknown_outcome_is_resolved_by_a_later_client() -> None:
             assert (await inventory.level("a")).on_hand == 0
 
 
+@pytest.mark.slow
 async def test_resolve_returns_receipts_and_rejections_as_values() -> None:
     shop = GatedNetwork()
     async with shop.server(), shop.client() as inventory:
@@ -509,6 +525,7 @@ async def test_resolve_returns_receipts_and_rejections_as_values() -> None:
             await inventory.resolve(receipt.idempotency_key)
 
 
+@pytest.mark.slow
 async def test_idempotency_key_deduplicates_across_clients() -> None:
     shop = GatedNetwork()
     async with shop.server():
@@ -532,6 +549,7 @@ async def test_idempotency_key_deduplicates_across_clients() -> None:
             assert (await inventory.level("a")).on_hand == 1
 
 
+@pytest.mark.slow
 async def test_calls_without_a_pause_restore_the_timeout_after_an_overload() -> None:
     shop = GatedNetwork()
     async with shop.server(), shop.client() as inventory:

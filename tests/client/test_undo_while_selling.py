@@ -23,6 +23,7 @@ def anyio_backend() -> str:
     return "asyncio"  # A jumping clock would stand still, because the tills are never idle.
 
 
+@pytest.mark.slow
 async def test_each_unit_is_sold_or_taken_back_once(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

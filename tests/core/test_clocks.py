@@ -129,6 +129,7 @@ def log_time_us(cluster: CoreCluster) -> int:
     return cluster.committed[-1].time_us - EPOCH_US - cluster.now
 
 
+@pytest.mark.slow
 def test_leader_does_not_stamp_entries_with_a_jumped_clock() -> None:
     """All three servers are running, and a command arrives before any follower can contradict the
     clock.
@@ -310,6 +311,7 @@ def assert_time_advances(cluster: CoreCluster) -> None:
     assert took_us * 8 // 10 < passed_us < took_us
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [1, 3])
 @pytest.mark.usefixtures("quick_settling")
 def test_log_time_advances_even_if_it_is_ahead_of_the_wall_clocks(count: int) -> None:
@@ -319,6 +321,7 @@ def test_log_time_advances_even_if_it_is_ahead_of_the_wall_clocks(count: int) ->
     assert_time_advances(cluster)
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("quick_settling")
 def test_log_time_advances_after_a_leader_change() -> None:
     cluster = ahead(3)
@@ -327,6 +330,7 @@ def test_log_time_advances_after_a_leader_change() -> None:
     assert_time_advances(cluster)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [1, 3])
 @pytest.mark.usefixtures("quick_settling")
 def test_log_time_advances_after_all_servers_restart(count: int) -> None:
@@ -339,6 +343,7 @@ def test_log_time_advances_after_all_servers_restart(count: int) -> None:
     assert_time_advances(cluster)
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("quick_settling")
 def test_log_time_advances_after_a_snapshot() -> None:
     cluster = ahead(3)

@@ -84,6 +84,7 @@ def test_two_hundred_orders_a_second_are_batched() -> None:
     assert max(len(each.entries) for each in cluster.messages(Append)) >= 6
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("sync_us", [2 * MS, 200 * MS])
 def test_commands_share_an_entry_while_a_commit_is_pending_but_not_for_long(sync_us) -> None:
     cluster = CoreCluster()
@@ -99,6 +100,7 @@ def test_commands_share_an_entry_while_a_commit_is_pending_but_not_for_long(sync
     assert cluster.now - began <= min(sync_us, HOLD_US // 8) + ROUND_TRIP_US
 
 
+@pytest.mark.slow
 def test_nothing_is_held_back_after_a_pause() -> None:
     cluster = CoreCluster()
     leader = busy(cluster)
@@ -139,6 +141,7 @@ def test_followers_are_chosen_only_after_they_have_answered_in_this_period() -> 
     assert sell(cluster, leader)[0] < 3 * ROUND_TRIP_US
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("sync_us", [500, 4 * MS, 200 * MS])
 def test_fast_follower_that_slows_down_is_replaced(sync_us: int) -> None:
     cluster = CoreCluster()
@@ -169,6 +172,7 @@ def test_stopping_leader_sends_the_held_entries() -> None:
     assert cluster.run(1, lambda: cluster[3].node.log.last == leader.node.log.last)
 
 
+@pytest.mark.slow
 def test_batch_is_limited_in_size() -> None:
     cluster = CoreCluster(limits=Limits(pull_bytes=100))
     sell(cluster, cluster.elect(1), 3 * PERIOD)
@@ -190,6 +194,7 @@ def failover_us(hold_us: int, spare: int, sales: int) -> int:
     return cluster.now - began
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("spare", [2, 3])
 @pytest.mark.parametrize("sales", [5, 100, PERIOD - 1])
 def test_failover_takes_at_most_one_more_round_trip(spare: int, sales: int) -> None:
@@ -221,6 +226,7 @@ def read(cluster: CoreCluster, leader: Server, times: int) -> list[int]:
     return took
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("voters", "learners"), [(3, 0), (5, 0), (2, 1)])
 def test_only_a_quorum_confirms_each_read_and_all_get_heartbeats(voters, learners) -> None:
     cluster = CoreCluster(voters, learners=learners)

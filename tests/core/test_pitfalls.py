@@ -41,6 +41,7 @@ def promise_while_isolated(cluster: CoreCluster, id: int, term: int) -> None:
 # --- elections --------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("latency_ms", sweep([40, 0, 10], default=1))
 def test_competing_nominees_do_not_outbid_each_other_forever(latency_ms: int) -> None:
     cluster = CoreCluster(election=AlwaysMe, latency_us=latency_ms * MS + 100, sync_us=40 * MS)
@@ -50,6 +51,7 @@ def test_competing_nominees_do_not_outbid_each_other_forever(latency_ms: int) ->
     assert leaderships(cluster) == count, "the leader must then stay in office"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ELECTIONS)
 def test_restarted_server_with_the_highest_id_does_not_depose_the_leader(name: str) -> None:
     cluster = CoreCluster(election=ELECTIONS[name])
@@ -61,6 +63,7 @@ def test_restarted_server_with_the_highest_id_does_not_depose_the_leader(name: s
     assert leaderships(cluster) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ELECTIONS)
 def test_server_that_cannot_receive_does_not_depose_the_leader(name: str) -> None:
     cluster = CoreCluster(election=ELECTIONS[name])
@@ -72,6 +75,7 @@ def test_server_that_cannot_receive_does_not_depose_the_leader(name: str) -> Non
     assert leaderships(cluster) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ELECTIONS)
 def test_partly_connected_server_does_not_depose_the_leader(name: str) -> None:
     """The server reaches the other follower but not the leader, and that follower denies its
@@ -179,6 +183,7 @@ def test_watchdog_elects_a_leader_if_the_plugin_stays_silent() -> None:
         leader.start()
 
 
+@pytest.mark.slow
 def test_cluster_recovers_when_all_servers_restart_at_once() -> None:
     for seed in range(10):
         cluster = CoreCluster(5, seed=seed)
@@ -268,6 +273,7 @@ def test_transferring_leader_does_not_compete_with_its_successor() -> None:
 # --- disks ------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_leader_with_a_dead_disk_steps_down() -> None:
     cluster = CoreCluster()
     leader = cluster.elect(1)

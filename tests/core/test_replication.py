@@ -86,6 +86,7 @@ def test_crashed_follower_does_not_delay_commits() -> None:
     assert cluster[3].applied == leader.applied
 
 
+@pytest.mark.slow
 def test_slow_follower_disk_does_not_delay_commits() -> None:
     cluster = CoreCluster()
     cluster[3].sync_us = 900 * MS

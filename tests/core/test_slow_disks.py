@@ -50,6 +50,7 @@ def leaderships(cluster: CoreCluster) -> int:
     )
 
 
+@pytest.mark.slow
 @SLOW
 @pytest.mark.parametrize("count", sweep([1, 3, 5], default=2))
 def test_cluster_with_only_slow_disks_commits(count: int, sync_ms: int) -> None:
@@ -65,6 +66,7 @@ def test_cluster_with_only_slow_disks_commits(count: int, sync_ms: int) -> None:
     assert leaderships(cluster) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [1, 3, 5])
 def test_disks_becoming_slow_cause_no_leader_change(count: int) -> None:
     cluster = CoreCluster(count)
@@ -75,6 +77,7 @@ def test_disks_becoming_slow_cause_no_leader_change(count: int) -> None:
     assert cluster.leader is leader
 
 
+@pytest.mark.slow
 def test_disks_becoming_very_slow_cause_at_most_one_leader_change() -> None:
     """The followers' disks seem dead at first, but afterwards their speed is known."""
     cluster = CoreCluster()
@@ -104,6 +107,7 @@ def test_leader_with_the_only_slow_disk_steps_down(sync_ms: int) -> None:
     sell(cluster, quick, 3, 4, within_ms=10)
 
 
+@pytest.mark.slow
 @SLOW
 def test_slow_leader_does_not_step_down_if_a_follower_is_just_as_slow(sync_ms: int) -> None:
     """Without the leader, a quorum needs both followers, and one of them is just as slow."""
@@ -133,6 +137,7 @@ def test_write_queued_after_another_write_does_not_count_as_slow() -> None:
     assert leaderships(cluster) == 1
 
 
+@pytest.mark.slow
 @SLOW
 def test_other_servers_wait_while_the_nominee_writes_its_promise(sync_ms: int) -> None:
     """The other servers learn of the campaign only once that promise is durable, and must not
@@ -153,6 +158,7 @@ def test_other_servers_wait_while_the_nominee_writes_its_promise(sync_ms: int) -
     }
 
 
+@pytest.mark.slow
 @SLOW
 def test_failed_campaigns_do_not_block_other_servers_for_long(sync_ms: int) -> None:
     """A server that keeps restarting must not silence the others for a minute each time."""
@@ -179,6 +185,7 @@ def with_a_later_promise(cluster: CoreCluster, leader: Server) -> Server:
     return other
 
 
+@pytest.mark.slow
 @SLOW
 def test_new_leader_serves_clients_before_starting_a_higher_ballot(sync_ms: int) -> None:
     """Preparing again takes two writes, during which no client is served."""
@@ -206,6 +213,7 @@ def renewing(sync_ms: int, *, hangs: bool = False) -> tuple[CoreCluster, Server]
     return cluster, leader
 
 
+@pytest.mark.slow
 @SLOW
 def test_followers_wait_while_the_leader_writes_a_higher_ballot(sync_ms: int) -> None:
     """A follower that lost a competing campaign would reject the leader, and force a new ballot."""
@@ -217,6 +225,7 @@ def test_followers_wait_while_the_leader_writes_a_higher_ballot(sync_ms: int) ->
     assert {each.node.leader for each in cluster.servers.values()} == {leader.id}
 
 
+@pytest.mark.slow
 def test_leader_whose_disk_hangs_while_it_writes_a_higher_ballot_is_replaced() -> None:
     cluster, leader = renewing(1_200, hangs=True)
     assert cluster.run(2_000 + 6 * 1_200, lambda: cluster.leader not in (None, leader))
@@ -238,6 +247,7 @@ def test_leader_starts_a_new_ballot_at_once_if_it_lacks_a_quorum(sync_ms: int) -
     assert cluster.run(1_000 + 3 * sync_ms, lambda: other.node.leader == leader.id)
 
 
+@pytest.mark.slow
 @SLOW
 def test_failover_works_on_slow_disks(sync_ms: int) -> None:
     cluster = CoreCluster(sync_us=sync_ms * MS)
@@ -291,6 +301,7 @@ def test_one_voter_grows_to_three_on_slow_disks(sync_ms: int) -> None:
 # --- dead disks -------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [1, 3])
 def test_hung_disks_end_the_leadership_within_a_bound(count: int) -> None:
     """The bound applies however slow the disks were before."""
@@ -319,6 +330,7 @@ def test_disk_speed_estimate_is_based_on_recent_writes() -> None:
     assert slowest == [5, 5, 10, *[1_200] * 6, *[10] * 4]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("hang_s", [2, 60])
 def test_past_disk_hang_does_not_lengthen_later_timeouts(hang_s: int) -> None:
     """All disks hang and recover, and then a candidate crashes after the others have promised.

@@ -99,6 +99,7 @@ def test_downgraded_server_blocks_a_new_entry_kind() -> None:
     assert leader.node.log.last_index == last
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("commands_are_new")
 def test_old_learner_blocks_a_new_entry_kind_until_it_is_dropped() -> None:
     timing = evolve(QUICK, promote_after_us=3_600_000 * MS)

@@ -22,12 +22,14 @@ def entries(page: str) -> dict[str, str]:
     return dict(found)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("page", PAGES)
 def test_reference_page_is_current(page: str) -> None:
     if (OUTPUT / page).read_text("utf-8") != render(page):
         pytest.fail(f"{page} is outdated: run `python tools/generate_reference.py`")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("page", operations.TABLES)
 def test_table_of_operations_is_current(page: str) -> None:
     if (operations.DOCS / page).read_text("utf-8") != operations.with_current_table(page):

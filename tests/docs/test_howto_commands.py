@@ -13,6 +13,8 @@ import pytest
 from documents import DOCS, sections
 from keyed_shop import count, open_shop, stock
 
+pytestmark = pytest.mark.slow
+
 
 def commands(anchor):
     """Return the arguments of each `distinv` command in a guide."""

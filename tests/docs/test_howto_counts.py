@@ -35,6 +35,7 @@ def hours_ago(hours):
     return datetime.now(UTC) - timedelta(hours=hours)
 
 
+@pytest.mark.slow
 def test_transit_moves_goods_once_if_both_ends_count_before_the_paperwork(office, sign_in):
     depot = sign_in("warehouse", "main", "to-hamburg")
     clerk = sign_in("warehouse", "hamburg", "to-hamburg")
@@ -52,6 +53,7 @@ def test_transit_moves_goods_once_if_both_ends_count_before_the_paperwork(office
         guide("dispatch")(clerk, "van", {"MUG": 1}, "main", "hamburg", hours_ago(0))
 
 
+@pytest.mark.slow
 def test_counted_over_delivery_is_received_once_and_settles_only_its_order(
     office, sign_in, tmp_path
 ):
@@ -69,6 +71,7 @@ def test_counted_over_delivery_is_received_once_and_settles_only_its_order(
     assert received == {"hamburg": "54", "on-order": "0"}
 
 
+@pytest.mark.slow
 def test_preorder_promises_only_the_free_stock_and_the_stock_on_order(office, sign_in):
     shop = sign_in("till", "main")
     preorder = guide("preorder")
@@ -85,6 +88,7 @@ def test_preorder_promises_only_the_free_stock_and_the_stock_on_order(office, si
         preorder(shop, "c", "MUG", 1)
 
 
+@pytest.mark.slow
 def test_preorder_does_not_promise_the_units_that_will_pay_off_a_shortfall(office, sign_in):
     shop = sign_in("till", "main")
     preorder = guide("preorder")
@@ -97,6 +101,7 @@ def test_preorder_does_not_promise_the_units_that_will_pay_off_a_shortfall(offic
     assert preorder(shop, "a", "MUG", 6).state == "waiting"
 
 
+@pytest.mark.slow
 def test_return_to_a_supplier_is_subtracted_once_after_a_count(office, sign_in):
     clerk = sign_in("warehouse", "main")
     clerk.receive({"MUG": 20}, occurred_at=hours_ago(9))
@@ -106,6 +111,7 @@ def test_return_to_a_supplier_is_subtracted_once_after_a_count(office, sign_in):
     assert sum(entry.breakdown.get("received", 0) for entry in clerk.iter_ledger()) == 15
 
 
+@pytest.mark.slow
 def test_recall_finds_every_buyer_and_open_order_of_a_counted_lot(office, sign_in):
     shop = sign_in("till")
     expired, old, new = "lot/2027-02-01/C", "lot/2027-03-01/B", "lot/2027-04-01/A"
@@ -137,6 +143,7 @@ def test_recall_finds_every_buyer_and_open_order_of_a_counted_lot(office, sign_i
         shop.purchase({"MUG": 1}, location=old)
 
 
+@pytest.mark.slow
 def test_kit_comes_back_after_a_count(office, sign_in):
     till = sign_in("till", "main")
     office.receive({"POT": 2, "CUP": 8})
@@ -147,6 +154,7 @@ def test_kit_comes_back_after_a_count(office, sign_in):
     assert guide("kits_available")(till, "TEA-SET") == 2
 
 
+@pytest.mark.slow
 def test_kit_that_was_packed_before_a_count_is_added_once(office, sign_in):
     office.put_item("SET")
     clerk = sign_in("warehouse", "main")
@@ -164,6 +172,7 @@ def test_commit_cart_keeps_its_goods_through_a_count(office, sign_in):
     assert stock(office, "MUG") == {"main": 2}
 
 
+@pytest.mark.slow
 def test_purchase_limit_holds_through_a_count(office, sign_in):
     shop = sign_in("till,catalogue,receive")
     buy = guide("buy")
@@ -174,6 +183,7 @@ def test_purchase_limit_holds_through_a_count(office, sign_in):
     assert buy(shop, "ada", "c", 1) == "limit reached"
 
 
+@pytest.mark.slow
 def test_merge_and_rename_move_the_counted_stock(office, sign_in):
     editor = sign_in("read,count,catalogue")
     rename = guide("rename")
@@ -185,6 +195,7 @@ def test_merge_and_rename_move_the_counted_stock(office, sign_in):
     assert stock(office, "BEAKER") == {"main": 7}
 
 
+@pytest.mark.slow
 def test_flash_sale_sells_only_the_counted_units_in_whole_baskets(office, sign_in):
     shop = sign_in("till", "main")
     sell_basket = guide("sell_basket")
@@ -217,6 +228,7 @@ class CountedStore:
         return getattr(self._till, method)
 
 
+@pytest.mark.slow
 @pytest.mark.every_case
 @pytest.mark.parametrize("block", blocks(DOCS / "use/orders.md"), ids=str)
 def test_order_example_holds_for_a_till_with_a_count_before_each_call(block, sign_in, monkeypatch):
@@ -225,6 +237,7 @@ def test_order_example_holds_for_a_till_with_a_count_before_each_call(block, sig
     assert block.execute()["store"] is store
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("reason", "expected"), [("returned", 12), ("cancelled", 12), ("correction", 10), (None, 10)]
 )
@@ -237,6 +250,7 @@ def test_reason_decides_whether_a_reversal_changes_counted_stock(office, sign_in
     assert stock(office, "MUG") == {"main": expected}
 
 
+@pytest.mark.slow
 def test_safety_stock_is_kept_from_the_counted_stock(office, sign_in):
     marketplace = sign_in("till", "main")
     office.receive({"MUG": 12})

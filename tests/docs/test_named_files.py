@@ -7,6 +7,8 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
+import pytest
+
 ROOT = Path(__file__).parents[2]
 FOLDERS = ("distinv", "tests", "tools", "benchmarks", "examples")
 SOURCES = [path for folder in FOLDERS for path in (ROOT / folder).rglob("*.py")]
@@ -14,6 +16,7 @@ SOURCES += [ROOT / "README.md", *(ROOT / "docs").rglob("*.md")]
 NAMED = re.compile(r"`((?:\w+/)+\w+\.py)`")
 
 
+@pytest.mark.slow
 def test_every_named_file_exists() -> None:
     present = [f"/{path.relative_to(ROOT)}" for path in SOURCES]
     named = {

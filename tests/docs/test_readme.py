@@ -96,6 +96,7 @@ def test_ci_script_is_executable() -> None:
 # --- example ----------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_readme_example_prints_the_documented_output(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

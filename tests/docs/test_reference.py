@@ -106,6 +106,7 @@ def hooks() -> dict[str, str]:
     }
 
 
+@pytest.mark.slow
 def test_every_hook_is_documented_with_its_exact_signature() -> None:
     documented = [block.text.strip() for block in documented_blocks("hook")]
     assert documented == list(hooks().values())

@@ -37,6 +37,7 @@ def test_every_python_block_in_the_docs_says_how_it_is_tested(page: Path) -> Non
         assert block.mark.partition(" ")[0] in MARKS, str(block)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("block", documented_blocks("run"), ids=str)
 def test_snippet_runs(block: Block, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)

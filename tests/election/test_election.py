@@ -94,6 +94,7 @@ def test_election_ends_with_a_leader_despite_message_loss(factory: ElectionFacto
         assert net.is_idle(), f"seed {seed}"
 
 
+@pytest.mark.slow
 @each_election
 def test_crash_during_an_election_costs_only_a_round(factory: ElectionFactory) -> None:
     for seed in range(60):

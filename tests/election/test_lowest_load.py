@@ -9,6 +9,7 @@ from pathlib import Path
 from random import Random
 from types import ModuleType
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -100,6 +101,7 @@ def test_learner_takes_no_part_in_the_lowest_load_election() -> None:
     assert replica.deadline() is None
 
 
+@pytest.mark.slow
 @given(st.lists(st.tuples(st.integers(0, 4), st.binary(max_size=40))))
 @settings(max_examples=50)
 def test_hostile_bytes_are_dropped(messages: list[tuple[int, bytes]]) -> None:

@@ -31,6 +31,7 @@ def test_context_without_names_uses_the_id() -> None:
     assert context.name_of(NodeId(255)) == "00000000000000ff"
 
 
+@pytest.mark.slow
 @pytest.mark.anyio
 async def test_name_of_works_after_bootstrap_restart_and_switch() -> None:
     seen = []

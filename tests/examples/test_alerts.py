@@ -45,6 +45,7 @@ CASES = {
 }
 
 
+@pytest.mark.slow
 def test_each_fault_fires_exactly_its_alerts(tmp_path: Path) -> None:
     if shutil.which("promtool") is None:
         pytest.skip("promtool is not installed")

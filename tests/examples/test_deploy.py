@@ -69,6 +69,7 @@ def test_server_unit_starts_after_the_clock_is_synchronized():
     assert "time-sync.target" in after[1].split()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["distinv.service", "distinv-web.service"])
 def test_systemd_accepts_the_unit(name, tmp_path):
     (tmp_path / name).write_text(

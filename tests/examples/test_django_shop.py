@@ -162,6 +162,7 @@ def in_another_worker(work):
     return result.result()
 
 
+@pytest.mark.slow
 def test_repeated_requests_pay_and_ship_once(store):
     assert [pay(), pay(), post("ship"), post("ship"), pay()] == [200] * 5
     assert post("cancel") == 409
@@ -197,6 +198,7 @@ def test_invalid_basket_is_rejected(store, basket):
     assert pay(basket=basket) == 400
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("error", [Killed, RuntimeError])
 @pytest.mark.parametrize("card", ["ok", "declined"])
 @pytest.mark.parametrize("step", ["reserve", "create", "charge", "respond"])
@@ -207,6 +209,7 @@ def test_own_orphan_does_not_block_a_retry(store, step, card, error):
     assert problems(store) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("step", "outcome"), [("create", "unpaid"), ("charge", "paid")])
 def test_reconciler_finishes_for_a_killed_worker_and_a_killed_reconciler(store, step, outcome):
     fail_after(step, pay)
@@ -220,10 +223,12 @@ def test_retry_after_a_payment_timeout_does_not_pay_again(store):
     assert [pay("timeout", {"MUG": 1}), pay("ok", {"MUG": 1})] == [504, 200]
 
 
+@pytest.mark.slow
 def test_cancellation_refunds_a_payment_that_was_never_recorded(store):
     assert [pay("timeout"), pay(number=2), post("cancel"), pay(number=2)] == [504, 409, 200, 200]
 
 
+@pytest.mark.slow
 def test_late_charge_cannot_pay_for_released_goods(store):
     arrive = time_out(payments, "charge", payments.PaymentUnknown)
     assert checkout.reconcile()
@@ -244,6 +249,7 @@ def test_late_reserve_of_a_paid_order_is_rejected(store):
         run_now(arrive())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("action", ["ship", "cancel"])
 def test_rollback_neither_ships_nor_refunds(store, action):
     pay()
@@ -251,6 +257,7 @@ def test_rollback_neither_ships_nor_refunds(store, action):
     assert (state(), problems(store)) == ("paid", [])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("action", "step"),
     [("ship", "commit"), ("ship", "ship"), ("cancel", "commit"), ("cancel", "refund")],
@@ -261,6 +268,7 @@ def test_committed_decision_of_a_killed_worker_is_carried_out(store, action, ste
     assert state() != "paid"
 
 
+@pytest.mark.slow
 @on_both_databases
 @pytest.mark.parametrize("is_new", [True, False])
 @pytest.mark.parametrize("step", ["reserve", "charge", "respond"])
@@ -287,6 +295,7 @@ def test_second_reconciler_waits_for_the_first(store):
         assert checkout.reconcile()
 
 
+@pytest.mark.slow
 def test_reconciler_continues_after_a_failure_and_reports_it(store):
     for number in 1, 2:
         pay("timeout", {"MUG": 1}, number)
@@ -317,6 +326,7 @@ def test_order_whose_goods_were_released_by_hand_and_sold_can_only_be_cancelled(
     assert [pay(number=2), post("ship"), post("cancel")] == [200, 409, 200]
 
 
+@pytest.mark.slow
 def test_reconciler_books_the_orders_that_a_restored_inventory_lacks(store):
     with InventoryStore() as lost, patch.object(checkout, "inventory", lost):
         lost.put_item("MUG")

@@ -126,6 +126,7 @@ async def test_settle_resends_keyed_command_after_unknown_outcome() -> None:
         await Scripted(UNKNOWN).settle(max_wait_s=-1.0, has_key=True)
 
 
+@pytest.mark.slow
 async def test_order_is_applied_once_when_the_till_is_run_again(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

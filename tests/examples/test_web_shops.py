@@ -37,6 +37,7 @@ async def test_fastapi_shop():
             assert (await web.get("/products/MUG")).json()["available"] == 1
 
 
+@pytest.mark.slow
 @pytest.mark.anyio
 async def test_fastapi_product_page_works_right_after_startup_and_during_an_outage():
     from fastapi_shop import create_app

@@ -130,6 +130,7 @@ class Killed(BaseException):
     """Simulates a killed process by bypassing `except Exception` handlers."""
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("small_batches")
 @pytest.mark.parametrize("lives", range(5))
 def test_killed_import_completes_on_rerun(lives: int, write: Write) -> None:
@@ -300,6 +301,7 @@ def test_import_stops_when_a_concurrent_sale_causes_a_shortage(write: Write) -> 
         assert on_hand(store, "A", "B") == [0, 27]
 
 
+@pytest.mark.slow
 def test_order_exceeding_the_command_size_is_skipped(shop: CheckedStore, write: Write) -> None:
     """An oversized order must not abort the import, since every rerun would fail the same way."""
     rows = "".join(f"17,A,1,{number}{'x' * 1_900}\n" for number in range(600))
@@ -345,6 +347,7 @@ def test_new_items_are_created_in_one_command_despite_a_race(write: Write) -> No
         assert (report.applied, store.digest().seq) == (100, 3)  # other client, items, levels
 
 
+@pytest.mark.slow
 def test_dry_run_reports_lines_that_would_be_rejected(shop: CheckedStore, write: Write) -> None:
     shop.reserve({"B": 3})
     seq = shop.seq
@@ -379,6 +382,7 @@ def test_rejected_item_change_is_reported_by_line(shop: CheckedStore, write: Wri
     assert [item.name for item in shop.list_items()] == ["", "", "c", "n"]
 
 
+@pytest.mark.slow
 def test_import_reports_progress(shop: CheckedStore, write: Write) -> None:
     seen: list[tuple[int, int]] = []
     path = write("sku,quantity\n" + "A,1\n" * 1_200)

@@ -114,6 +114,7 @@ def test_follower_rejects_entry_with_undecodable_voter_set(payload: bytes) -> No
     node.check()
 
 
+@pytest.mark.slow
 def test_follower_does_not_crash_if_the_leader_rewrites_its_own_entries() -> None:
     """Regression: the follower still counted the removed entries as verified."""
     scenario = Scenario(FOLLOWER)
@@ -150,6 +151,7 @@ def test_candidate_ignores_entries_that_it_did_not_request() -> None:
     node.check()
 
 
+@pytest.mark.slow
 def test_requests_for_unknown_session_do_not_leak() -> None:
     """Regression: after one high request number, all lower numbers were queued forever."""
     scenario = Scenario(LEADER)
@@ -161,6 +163,7 @@ def test_requests_for_unknown_session_do_not_leak() -> None:
     assert (len(scenario.client_handler._waiting), len(scenario.client_handler.in_log)) == (0, 0)
 
 
+@pytest.mark.slow
 def test_applied_requests_are_no_longer_tracked_as_in_flight() -> None:
     """Regression: the leader kept one record per session for its whole term."""
     scenario = Scenario(LEADER)
@@ -173,6 +176,7 @@ def test_applied_requests_are_no_longer_tracked_as_in_flight() -> None:
     assert not scenario.client_handler.in_log
 
 
+@pytest.mark.slow
 def test_requests_to_end_a_session_count_toward_the_request_limit() -> None:
     scenario = Scenario(LEADER)
     for session in range(2_000):
@@ -184,6 +188,7 @@ def test_requests_to_end_a_session_count_toward_the_request_limit() -> None:
     assert not scenario.client_handler._closing
 
 
+@pytest.mark.slow
 def test_malformed_messages_do_not_flood_the_log_file() -> None:
     """Regression: one 60 kB datagram logged 20,000 lines. Without a key, any host could send it."""
     scenario = Scenario(LEADER)
@@ -193,6 +198,7 @@ def test_malformed_messages_do_not_flood_the_log_file() -> None:
     assert len(scenario.engine.context.lines) <= 1
 
 
+@pytest.mark.slow
 def test_duplicate_cluster_names_do_not_flood_the_log_file() -> None:
     scenario = Scenario(LEADER)
     lines = len(scenario.engine.context.lines)

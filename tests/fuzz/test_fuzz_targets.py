@@ -194,6 +194,7 @@ def test_every_message_type_survives_a_round_trip(kind: type, data: st.DataObjec
 # --- the fuzzer itself --------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["links", "outsider", "insider", "client", "messages"])
 def test_same_seed_gives_same_inputs_and_outcomes(name: str) -> None:
     first, second = TARGETS[name].make(3), TARGETS[name].make(3)

@@ -3,6 +3,7 @@
 A test gets a `shop` with 5 mugs and 1 plate, and uses it through `shop.till`. It runs once for each
 way in: the store, asyncio, trio, both paths of the blocking client, HTTP and a shared log. The mark
 `@through(...)` limits a test to the ways in to which it applies. A cluster has three servers.
+The quick suite runs only the store and the first other way in.
 
 The servers run production code with real files, in virtual time. `machinery/` explains how.
 """
@@ -27,6 +28,7 @@ from machinery.ways import (
     SERVERS_ON_TRIO,
     SOON,
     WITH_THREADS,
+    cases_of,
 )
 
 from distinv.client.retries import Backoff
@@ -40,7 +42,7 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     marks = metafunc.definition.iter_markers("parametrize")
     has_chosen_ways = any(mark.args[0] == "way" for mark in marks)
     if "way" in metafunc.fixturenames and not has_chosen_ways:
-        metafunc.parametrize("way", EVERY_WAY)
+        metafunc.parametrize("way", cases_of(EVERY_WAY))
 
 
 @pytest.fixture

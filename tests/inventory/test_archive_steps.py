@@ -81,6 +81,7 @@ def step(shop):
     shop.append()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", [4, 5])
 def test_large_command_is_divided_into_steps_from_protocol_5(protocol):
     shop = History(protocol)
@@ -96,6 +97,7 @@ def test_large_command_is_divided_into_steps_from_protocol_5(protocol):
     assert (max(work) <= 50) == (protocol == 5)
 
 
+@pytest.mark.slow
 def test_store_is_whole_and_can_restart_between_the_steps_of_a_large_command(tmp_path):
     shop, other = History(5, tmp_path / "store"), History(5)
     last = archive_large_commands(shop)
@@ -112,6 +114,7 @@ def test_store_is_whole_and_can_restart_between_the_steps_of_a_large_command(tmp
     assert shop.machine.due_us is None
 
 
+@pytest.mark.slow
 def test_divided_and_undivided_removals_leave_the_same_balances():
     balances = []
     for shop in History(4), History(4):
@@ -123,6 +126,7 @@ def test_divided_and_undivided_removals_leave_the_same_balances():
     assert balances[0] == balances[1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("taken", [1, 3, 6])
 def test_removal_finishes_after_a_salvage_in_the_middle_of_a_command(tmp_path, taken):
     shop = History(5, tmp_path / "store")
@@ -191,6 +195,7 @@ def test_history_stays_after_a_rejected_archive():
     shop.run(calls.reverse(shop.delivery))
 
 
+@pytest.mark.slow
 def test_larger_command_does_not_rewrite_the_stage_more_often():
     counts = []
     for size in 20, 200:

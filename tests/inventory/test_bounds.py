@@ -91,6 +91,7 @@ def test_stocktake_releases_a_bounded_number_of_reservations() -> None:
         assert len(store.apply_count(count, on_shortage="release_held").reservations) == 8
 
 
+@pytest.mark.slow
 def test_command_with_oversized_effects_is_rejected() -> None:
     with CheckedStore(limits=Limits(effects_bytes=15_000)) as store:
         location, skus = "x" * 100, [f"sku-{number:03}" for number in range(150)]

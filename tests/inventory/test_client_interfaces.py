@@ -120,6 +120,7 @@ def test_sync_client_has_every_method_of_the_async_client() -> None:
             assert not inspect.iscoroutinefunction(method)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("face", CLASSES.values(), ids=CLASSES)
 def test_autospec_mock_checks_arguments_of_derived_methods(face: type) -> None:
     mock = create_autospec(face, instance=True)

@@ -66,6 +66,7 @@ def test_query_encoding_round_trips(ask: calls.Ask[Any]) -> None:
     assert decode_query_untrusted(ask.encode()) == ask.query
 
 
+@pytest.mark.slow
 @settings(max_examples=300)
 @given(st.binary(max_size=60))
 def test_random_bytes_raise_only_invalid_request(data: bytes) -> None:
@@ -172,6 +173,7 @@ def test_command_size_is_limited() -> None:
 # --- keys -------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @given(st.integers(0, 2**64 - 1), st.integers(0, 2**60))
 def test_session_key_round_trips(session: int, number: int) -> None:
     assert parse_session_key(session_key(session, number)) == (session, number)

@@ -296,6 +296,7 @@ def test_every_shared_limit_has_a_case() -> None:
     assert all(getattr(DEFAULTS, name) >= NO_KEY_LIMIT for name in UNLIMITED)
 
 
+@pytest.mark.slow
 @on_both
 @pytest.mark.parametrize("name", CASES)
 async def test_lowered_limit_takes_effect_until_it_is_raised_again(
@@ -320,6 +321,7 @@ async def test_limit_above_its_default_takes_effect(tmp_path: Path, kind: str, n
         assert await CASES[name].probe(shop, default + 1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", LOWER_ONLY)
 async def test_cluster_refuses_a_limit_that_would_have_no_effect(name: str) -> None:
     default = getattr(DEFAULTS, name)

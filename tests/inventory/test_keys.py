@@ -198,6 +198,7 @@ def excluded_of_a_thousand(known: KeyFilter) -> int:
     return sum(known.excludes(f"new-{number}") for number in range(1_000))
 
 
+@pytest.mark.slow
 def test_key_filter_excludes_most_unused_keys(key_table: sqlite3.Connection) -> None:
     stored = store_keys(key_table, 1, 5_000)
     known = KeyFilter(key_table, len(stored))
@@ -213,6 +214,7 @@ def test_empty_key_filter_is_ready_immediately(key_table: sqlite3.Connection) ->
     assert KeyFilter(key_table, 0).excludes("new")
 
 
+@pytest.mark.slow
 def test_key_filter_keeps_up_with_many_new_keys(key_table: sqlite3.Connection) -> None:
     """Loading must finish however many keys are added while it is in progress."""
     stored = store_keys(key_table, 1, 5_000)
@@ -227,6 +229,7 @@ def test_key_filter_keeps_up_with_many_new_keys(key_table: sqlite3.Connection) -
     assert not any(map(known.excludes, stored))
 
 
+@pytest.mark.slow
 def test_full_key_filter_is_used_until_its_replacement_is_loaded(
     key_table: sqlite3.Connection,
 ) -> None:

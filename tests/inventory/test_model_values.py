@@ -51,6 +51,7 @@ def test_from_units_accepts_only_ints(quantity: Any) -> None:
         KILOGRAMS.from_units(quantity)
 
 
+@pytest.mark.slow
 @given(st.integers(-(10**12), 10**12), st.integers(0, 6))
 def test_unit_conversion_round_trips(quantity: int, scale: int) -> None:
     item = Item("x", scale=scale)

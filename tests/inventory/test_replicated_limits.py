@@ -124,6 +124,7 @@ def test_settings_proposed_before_a_limit_change_do_not_undo_it() -> None:
     assert log.machine.has_client_data, "a cluster with a change must not be dissolved"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("limits", "is_kept"),
     [
@@ -153,6 +154,7 @@ def test_standalone_store_uses_the_limits_it_is_opened_with(tmp_path: object) ->
         assert store.machine.problems() == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", [field.name for field in fields(SharedLimits)])
 @pytest.mark.parametrize("value", [1e9, 1e9 + 0.5, math.inf, 2**70])
 def test_shared_limit_accepts_any_large_number(name: str, value: float) -> None:

@@ -78,6 +78,7 @@ def test_invoice_with_a_price_or_a_customer_is_a_sale() -> None:
     assert found.kind == "adjust"
 
 
+@pytest.mark.slow
 def test_generated_sample_depends_only_on_the_seed(tmp_path: Path) -> None:
     for name, seed in (("one.csv", 1), ("two.csv", 1), ("three.csv", 2)):
         retail_data.generate(tmp_path / name, seed=seed)
@@ -88,6 +89,7 @@ def test_generated_sample_depends_only_on_the_seed(tmp_path: Path) -> None:
     assert list(retail_data.read_lines(tmp_path / "one.csv.gz")) == plain
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [0, 1])
 def test_opening_stock_is_sufficient_for_any_order_of_movements(tmp_path: Path, seed: int) -> None:
     retail_data.generate(tmp_path / "sample.csv", seed=seed)
@@ -152,6 +154,7 @@ def sales_by_day(path: Path) -> dict[str, list[tuple[str, str, int, str]]]:
     return dict(sorted(days.items()))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_real", [False, pytest.param(True, marks=pytest.mark.slow)])
 def test_report_by_event_has_each_days_sales_of_nightly_imports(tmp_path, is_real) -> None:
     if is_real and not REAL.exists():

@@ -74,6 +74,7 @@ def after(activity: str, machine: StateMachine) -> StateMachine:
     return machine
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", sweep(range(88), default=11))
 def test_same_log_gives_the_same_results(seed: int) -> None:
     """Eleven seeds cover every `timeless` and `protocol`, and 44 cover their combinations."""

@@ -171,6 +171,7 @@ def test_missed_segment_is_retransmitted_over_the_link() -> None:
     assert net.asked == {3: 1}
 
 
+@pytest.mark.slow
 def test_segment_missed_by_all_is_retransmitted_to_the_group() -> None:
     """A switch drops a datagram for six receivers. Retransmitting to each separately would take six
     sends.
@@ -249,6 +250,7 @@ def test_sender_discards_segments_that_all_receivers_have() -> None:
     assert sender.deadline() is None
 
 
+@pytest.mark.slow
 def test_receiver_with_a_slow_disk_is_not_polled_repeatedly() -> None:
     """A 25 ms sync must not be mistaken for loss, except for the first few messages."""
     net = Net(5)
@@ -262,6 +264,7 @@ def test_receiver_with_a_slow_disk_is_not_polled_repeatedly() -> None:
     assert net.out["link"] == 0
 
 
+@pytest.mark.slow
 def test_data_in_flight_is_limited_by_the_window() -> None:
     net = Net(3)
     net.settle()
@@ -294,6 +297,7 @@ def test_straggler_does_not_delay_the_other_receivers() -> None:
     assert net.group_machine(1).sender._direct == (3,)
 
 
+@pytest.mark.slow
 def test_peer_that_loses_multicast_uses_its_link_and_later_rejoins() -> None:
     """Some switches forget group memberships after a few minutes."""
     net = Net(4)
@@ -391,6 +395,7 @@ def test_peer_ignores_the_multicast_stream_after_its_link_is_reset() -> None:
     net.check_arrived(1, 4, [b"%d" % number for number in range(50)])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", sweep(range(40), default=5))
 def test_delivery_stays_ordered_and_live_under_random_faults(seed: int) -> None:
     """Packet loss, link resets, recipients and message sizes are all random."""

@@ -107,6 +107,7 @@ def test_every_operation_has_an_example():
 # --- credentials ----------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @every_command
 def test_command_requires_exactly_the_permission_it_declares(name):
     for steps in examples(name)[:2]:
@@ -170,6 +171,7 @@ def test_command_is_denied_at_a_location_that_the_credential_does_not_cover(name
 # --- declarations ---------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @every_command
 def test_ledger_records_the_declared_kind_and_reason_of_each_operation(name):
     for steps, record in recorded_examples(name):
@@ -207,6 +209,7 @@ def late_changes(steps):
             return None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("declared", d.OPERATION_SINCE, ids=lambda each: each.__name__)
 def test_operation_may_be_late_exactly_if_it_declares_so(declared):
     assert declared.may_be_late == (declared.kind in LATE_KINDS), "one kind needs one answer"
@@ -241,6 +244,7 @@ def spoiled(value):
         yield 2**64 - 1
 
 
+@pytest.mark.slow
 @every_command
 def test_command_validates_every_field(name):
     for steps in examples(name):

@@ -142,6 +142,7 @@ def test_sale_between_two_shelves_warns(shop, hours, has_rule, sold_at, caplog, 
     assert len(caplog.messages) == (sold_at == 12)
 
 
+@pytest.mark.slow
 def test_bulk_job_gets_one_warning_instead_of_a_check_per_call(shop, caplog):
     for _ in range(60):
         by_setting(None)(shop.at(20))
@@ -163,6 +164,7 @@ def test_caller_who_cannot_read_is_warned_without_proof(shop, caplog, monkeypatc
     assert len(caplog.messages) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.anyio
 @pytest.mark.parametrize("anyio_backend", [jumping_clock("asyncio")])
 async def test_http_caller_gets_the_warning_in_a_header(anyio_backend):

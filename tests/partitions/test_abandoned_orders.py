@@ -94,6 +94,7 @@ async def test_only_clients_that_sell_finish_abandoned_orders(sku: str, expected
         assert await stock(reader) == expected
 
 
+@pytest.mark.slow
 @on_one_loop
 async def test_order_seen_by_only_one_scan_is_not_aborted() -> None:
     async with stocked() as (shop, _):
@@ -119,6 +120,7 @@ async def test_abandoned_order_is_finished_as_partitions_come_back() -> None:
         assert await stock(shop) == UNSOLD
 
 
+@pytest.mark.slow
 @on_one_loop
 async def test_scan_skips_reservations_known_not_to_belong_to_an_order() -> None:
     async with stocked() as (shop, clusters):
@@ -148,6 +150,7 @@ async def test_unfinishable_order_is_logged_once(caplog: pytest.LogCaptureFixtur
         assert (await shop.level(B)).reserved == 1
 
 
+@pytest.mark.slow
 async def test_closed_client_rejects_orders() -> None:
     async with stocked() as (shop, _):
         pass

@@ -30,6 +30,7 @@ async def archive(shop: PartitionedClient, cluster: MemoryCluster, sku: str) -> 
     await backend_of(shop.partition(sku)).send(archive_call(last.seq, fingerprint(last), 100), None)
 
 
+@pytest.mark.slow
 @on_one_loop
 async def test_archived_sale_is_not_taken_for_an_aborted_order() -> None:
     async with stocked(**SETTINGS) as (shop, clusters):
@@ -43,6 +44,7 @@ async def test_archived_sale_is_not_taken_for_an_aborted_order() -> None:
         assert (await stock(shop))[2] == (10, 7)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_archived", [False, True])
 @on_one_loop
 async def test_reservation_of_a_caller_that_resumed_late_is_not_sold(is_archived: bool) -> None:

@@ -16,6 +16,7 @@ ONE, TWO, THREE = (UUID(int=number) for number in (1, 2, 3))
 MINUTE = timedelta(minutes=1)
 
 
+@pytest.mark.slow
 @both_clients
 @on_one_loop
 async def test_uuid_means_its_string(partitioned: bool) -> None:
@@ -45,6 +46,7 @@ def test_option_of_another_type_is_reported_with_its_own_limit(option: str, most
         calls.ship({A: 1}, **{option: 7})
 
 
+@pytest.mark.slow
 @both_clients
 @on_one_loop
 async def test_timedelta_is_a_duration(partitioned: bool) -> None:
@@ -60,6 +62,7 @@ async def test_timedelta_is_a_duration(partitioned: bool) -> None:
                 await shop.reserve({A: 1}, **{name: -MINUTE})
 
 
+@pytest.mark.slow
 async def test_timedelta_is_a_timeout_of_clients_and_live_stock() -> None:
     async with stocked() as (_, clusters), clusters[0].client(timeout=MINUTE) as client:
         assert await client.check_commits(timeout=MINUTE)
@@ -68,6 +71,7 @@ async def test_timedelta_is_a_timeout_of_clients_and_live_stock() -> None:
                 await live.wait(1_000, timeout=timedelta(seconds=1))
 
 
+@pytest.mark.slow
 @on_one_loop
 async def test_reverse_finds_the_partition_of_a_receipt() -> None:
     async with stocked() as (shop, _):
@@ -84,6 +88,7 @@ async def test_reverse_finds_the_partition_of_a_receipt() -> None:
         assert await stock(shop) == SOLD
 
 
+@pytest.mark.slow
 @on_one_loop
 async def test_set_reorder_point_sets_and_removes_it() -> None:
     async with stocked() as (shop, _):

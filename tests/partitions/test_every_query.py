@@ -167,6 +167,7 @@ def test_every_query_has_a_case_on_partitions(declared: type[q.Query]) -> None:
         assert declared in map(type, CASES), "add the query to CASES"
 
 
+@pytest.mark.slow
 @on_one_loop
 async def test_queries_on_partitions_match_a_single_store() -> None:
     async with equal_shops() as (single, partitioned):

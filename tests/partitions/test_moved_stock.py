@@ -27,6 +27,7 @@ from distinv.wire.versions import NEWEST_PROTOCOL, Since
 pytestmark = [pytest.mark.anyio, pytest.mark.parametrize("anyio_backend", ["asyncio"])]
 
 
+@pytest.mark.slow
 async def test_partition_creates_only_its_own_items(tmp_path: Path) -> None:
     path = tmp_path / "stock.csv"
     path.write_text(f"sku,on_hand\n{A},1\n{B},1\n")
@@ -44,6 +45,7 @@ async def test_partition_creates_only_its_own_items(tmp_path: Path) -> None:
         await first.put_item(B)
 
 
+@pytest.mark.slow
 async def test_foreign_item_of_an_older_protocol_stays_usable() -> None:
     async with stocked() as (shop, _):
         first = shop.partition(A)
@@ -56,6 +58,7 @@ async def test_foreign_item_of_an_older_protocol_stays_usable() -> None:
         await first.delete_item(B)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("format", ["csv", "jsonl", "xlsx"])
 async def test_exports_of_single_partitions_can_be_merged(tmp_path: Path, format: str) -> None:
     path = tmp_path / f"items.{format}"
@@ -98,6 +101,7 @@ async def asks(
     return any("into these partitions" in error.message for error in report.errors)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("format", ["csv", "jsonl", "xlsx"])
 async def test_undated_orders_need_one_answer(tmp_path: Path, format: str) -> None:
     async with moved(tmp_path, format) as shop:
@@ -110,6 +114,7 @@ async def test_undated_orders_need_one_answer(tmp_path: Path, format: str) -> No
         assert await shop.available(A) == 6
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("column", ["order date", "occurred_at"])
 async def test_orders_dated_after_the_move_need_no_answer(tmp_path: Path, column: str) -> None:
     async with moved(tmp_path) as shop:
@@ -124,6 +129,7 @@ async def test_orders_dated_after_the_move_need_no_answer(tmp_path: Path, column
         assert await shop.available(A) == 9
 
 
+@pytest.mark.slow
 async def test_one_answer_does_not_cover_later_random_ids(tmp_path: Path) -> None:
     async with moved(tmp_path, for_excel=True) as shop:
         assert not await asks(shop, tmp_path, "7f3a9c1e", archived_orders="new")
@@ -132,6 +138,7 @@ async def test_one_answer_does_not_cover_later_random_ids(tmp_path: Path) -> Non
         assert await shop.available(A) == 9
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("booked", [["R204817"], ["R204817", "R551093", "R380266"]])
 async def test_higher_random_number_is_no_serial(tmp_path: Path, booked: list[str]) -> None:
     async with moved(tmp_path) as shop:
@@ -139,6 +146,7 @@ async def test_higher_random_number_is_no_serial(tmp_path: Path, booked: list[st
         assert await asks(shop, tmp_path, "R918342")
 
 
+@pytest.mark.slow
 async def test_move_without_the_items_file(tmp_path: Path) -> None:
     path = tmp_path / "levels.csv"
     async with stocked() as (old, _):
@@ -182,6 +190,7 @@ async def test_new_shop_is_not_warned(tmp_path: Path, kind: str) -> None:
         assert not warns(report)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("imports_items", [False, True])
 async def test_new_shop_is_not_asked(tmp_path: Path, imports_items: bool) -> None:
     path = tmp_path / "list.csv"
@@ -222,6 +231,7 @@ async def test_ownership_does_not_depend_on_what_has_been_written() -> None:
             store.execute([calls.delete_item(B), calls.delete_item(C), calls.put_item(B)])
 
 
+@pytest.mark.slow
 async def test_older_client_can_merge(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("distinv.files.booking.batches.suspend_ownership", AsyncMock())
     path = tmp_path / "items.csv"
@@ -234,6 +244,7 @@ async def test_older_client_can_merge(tmp_path: Path, monkeypatch: pytest.Monkey
             assert [item.sku for item in merged.list_items(prefix="SKU")] == SKUS
 
 
+@pytest.mark.slow
 async def test_empty_ledger_page_neither_hides_nor_suggests_a_move(tmp_path: Path) -> None:
     path = tmp_path / "levels.csv"
     async with stocked() as (old, _):

@@ -20,7 +20,7 @@ from distinv.api.backend import backend_of
 from distinv.inventory.protocol.commands import Commit, Fulfill, Receive, Reserve
 from distinv.testing import MemoryCluster, jumping_clock
 
-pytestmark = pytest.mark.anyio
+pytestmark = [pytest.mark.anyio, pytest.mark.slow]
 
 
 @pytest.fixture
@@ -61,7 +61,6 @@ async def test_order_succeeds_if_a_concurrent_retry_reserved_its_stock(retry_dec
         assert await stock(shop) == [(9, 9), (0, 0), (10, 10)]
 
 
-@pytest.mark.slow
 async def test_retrying_a_sold_order_never_raises_unavailable() -> None:
     async with stocked() as (shop, clusters):
         await shop.ship(ORDER, idempotency_key="k")
@@ -72,7 +71,6 @@ async def test_retrying_a_sold_order_never_raises_unavailable() -> None:
             await shop.ship(ORDER, idempotency_key="new")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("half_way", [True, False])
 async def test_retrying_a_partly_or_fully_applied_update_never_raises_unavailable(
     half_way: bool,
@@ -107,7 +105,6 @@ async def test_order_is_completed_if_it_is_sold_just_as_the_call_times_out(lost:
         assert await stock(shop) == SOLD
 
 
-@pytest.mark.slow
 async def test_resending_undecided_order_with_its_key_finishes_it() -> None:
     async with stocked() as (shop, clusters):
         async with client_of(clusters) as till:
@@ -122,7 +119,6 @@ async def test_resending_undecided_order_with_its_key_finishes_it() -> None:
         assert await stock(shop) == SOLD
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("sku", "steps"), [(A, [Reserve, Fulfill]), (B, [Reserve, Commit, Fulfill])]
 )

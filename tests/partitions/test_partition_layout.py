@@ -60,6 +60,7 @@ async def test_client_with_the_wrong_partition_list_is_rejected_for_every_sku() 
                 await other.level(A)
 
 
+@pytest.mark.slow
 async def test_only_one_of_two_concurrent_layouts_is_created() -> None:
     winners = []
 
@@ -74,6 +75,7 @@ async def test_only_one_of_two_concurrent_layouts_is_created() -> None:
     assert len(winners) == 1
 
 
+@pytest.mark.slow
 async def test_commands_stay_in_order_during_layout_check_if_a_partition_is_down() -> None:
     called = []
     async with stocked() as (_, clusters), client_of(clusters) as till:
@@ -163,6 +165,7 @@ async def test_layout_is_rechecked_if_cluster_changes_during_a_read() -> None:
             await shop.list_levels()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("sent", range(1, 6))
 @on_one_loop
 async def test_interrupted_layout_creation_is_completed(sent: int) -> None:
@@ -186,6 +189,7 @@ async def test_interrupted_layout_creation_is_completed(sent: int) -> None:
         assert "pending" not in units.pop()
 
 
+@pytest.mark.slow
 async def test_concurrent_clients_create_a_single_inventory() -> None:
     async def create(sku: str) -> None:
         async with client_of(clusters) as shop:
@@ -207,6 +211,7 @@ async def test_partition_is_usable_while_all_others_are_down() -> None:
         assert await till.available(B) == 10
 
 
+@pytest.mark.slow
 @on_one_loop
 async def test_empty_cluster_can_be_declared_a_partition() -> None:
     async with stocked() as (_, (one, _, three)), MemoryCluster(1, name="shop-2") as new:

@@ -18,6 +18,8 @@ from distinv import Change, FinishReport, sync
 from distinv.cli.main import main
 from distinv.testing import ServerProcesses
 
+pytestmark = pytest.mark.slow
+
 NAME = "shop,north"
 DECISION = 6
 """The step that decides the order.
@@ -66,7 +68,6 @@ def kill_after(step: int, key: str, shop: sync.PartitionedClient, options: list[
     assert ended.returncode == -signal.SIGKILL
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "step",
     [
@@ -90,7 +91,6 @@ def test_order_of_killed_process_is_finished_by_another_process(
     assert sorted(lines) == sorted(ORDER.items())
 
 
-@pytest.mark.slow
 def test_retry_continues_the_order_of_a_killed_process(
     shop: sync.PartitionedClient, options: list[str]
 ) -> None:
@@ -109,7 +109,6 @@ def test_cli_rejects_wrong_number_of_partitions(
     assert main(["resolve", "--all", *options]) == 2
 
 
-@pytest.mark.slow
 def test_blocking_partitioned_client_watches_exports_and_imports(
     shop: sync.PartitionedClient, tmp_path: Path
 ) -> None:

@@ -13,7 +13,7 @@ from partitioned_shop import ORDER, SKUS, A, B, in_real_time, stocked
 from distinv import InvalidRequest, Line, PartitionedClient, UnknownLocation
 from distinv.config import Config, Limits
 
-pytestmark = pytest.mark.anyio
+pytestmark = [pytest.mark.anyio, pytest.mark.slow]
 
 FUTURE = datetime(2999, 1, 1, tzinfo=UTC)
 
@@ -34,7 +34,6 @@ async def closing_time(shop: PartitionedClient) -> datetime:
     return max(each.at for each in entries)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("scan_rows", [20_000, 30])
 async def test_time_is_read_from_all_partitions(scan_rows: int) -> None:
     async with stocked(config=Config(limits=Limits(page_scan_rows=scan_rows))) as (shop, _):
@@ -76,7 +75,6 @@ async def test_seq_needs_a_single_sku(tmp_path: Path) -> None:
                 await read()
 
 
-@pytest.mark.slow
 async def test_deleted_location_is_listed_if_any_partition_had_stock_there() -> None:
     async with stocked() as (shop, _):
         await shop.put_location("fair")
@@ -90,7 +88,6 @@ async def test_deleted_location_is_listed_if_any_partition_had_stock_there() -> 
             await shop.list_levels(location="typo", at=at)
 
 
-@pytest.mark.slow
 @in_real_time
 async def test_export_at_a_time_equals_the_export_of_that_time(tmp_path: Path) -> None:
     async with stocked() as (shop, _):

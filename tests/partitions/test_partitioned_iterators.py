@@ -37,6 +37,7 @@ async def test_iterator_omits_the_rows_that_its_loop_adds(
         assert remaining == []
 
 
+@pytest.mark.slow
 async def test_iter_items_merges_the_partitions(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(paging, "PAGE_ROWS", 3)
     async with stocked() as (shop, _):

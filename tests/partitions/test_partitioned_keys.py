@@ -10,7 +10,7 @@ from distinv.client import attempts
 from distinv.errors import ConfigError, OutcomeUnknown, Unavailable
 from distinv.inventory.protocol.commands import Fulfill, Receive
 
-pytestmark = pytest.mark.anyio
+pytestmark = [pytest.mark.anyio, pytest.mark.slow]
 
 
 @pytest.fixture(autouse=True)
@@ -18,7 +18,6 @@ def new_process(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(attempts, "_TABLE", attempts._Table())
 
 
-@pytest.mark.slow
 async def test_order_retry_raises_outcome_unknown_until_it_succeeds() -> None:
     async with stocked() as (shop, clusters):
         before(shop, A, Fulfill, lambda: cut(clusters[0]))
@@ -37,7 +36,6 @@ async def test_order_retry_raises_outcome_unknown_until_it_succeeds() -> None:
             await shop.ship(ORDER, idempotency_key="k")
 
 
-@pytest.mark.slow
 async def test_retrying_receive_with_its_generated_key_raises_outcome_unknown() -> None:
     async with stocked() as (shop, clusters):
         before(shop, C, Receive, lambda: cut(clusters[2]))

@@ -29,7 +29,7 @@ from partitioned_shop import (
 from distinv import Change, InventoryStore, LiveStock, calls, errors
 from distinv.inventory.protocol.commands import Adjust, Receive
 
-pytestmark = pytest.mark.anyio
+pytestmark = [pytest.mark.anyio, pytest.mark.slow]
 
 
 async def all_rows(listing: Any, limit: int) -> list[Any]:
@@ -42,7 +42,6 @@ async def all_rows(listing: Any, limit: int) -> list[Any]:
             return rows
 
 
-@pytest.mark.slow
 @on_one_loop
 async def test_update_is_checked_in_all_partitions_first() -> None:
     async with stocked() as (shop, clusters):
@@ -111,7 +110,6 @@ async def test_reservation_id_encodes_its_partition() -> None:
         assert await stock(shop) == SOLD
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("limit", [1, 7, 1_000])
 @on_one_loop
 async def test_lists_are_merged_across_partitions(limit: int) -> None:
@@ -172,7 +170,6 @@ async def test_watch_reports_which_operation_each_line_belongs_to() -> None:
         assert sorted(found) == sorted((sku, f"PO-{n}", n) for sku in (A, B) for n in (1, 2))
 
 
-@pytest.mark.slow
 @in_real_time
 async def test_export_and_import_move_an_inventory_into_partitions(tmp_path: Path) -> None:
     with InventoryStore() as store:
@@ -189,7 +186,6 @@ async def test_export_and_import_move_an_inventory_into_partitions(tmp_path: Pat
             assert (await shop.digest()).value == store.digest().value
 
 
-@pytest.mark.slow
 async def test_interrupted_import_applies_each_line_once(tmp_path: Path) -> None:
     path = tmp_path / "lines.csv"
     path.write_text("reference,sku,quantity\n" + "".join(f"r,{s},{n}\n" for s, n in ORDER.items()))

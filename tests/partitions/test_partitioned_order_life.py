@@ -24,7 +24,7 @@ from distinv import Change, Line, PartitionedClient, calls, errors
 from distinv.inventory.protocol.commands import Fulfill
 from distinv.testing import jumping_clock
 
-pytestmark = pytest.mark.anyio
+pytestmark = [pytest.mark.anyio, pytest.mark.slow]
 
 LONG_AGO = datetime(1960, 1, 1, tzinfo=UTC)
 

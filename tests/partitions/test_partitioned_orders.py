@@ -38,6 +38,7 @@ from distinv.wire.keyring import make_credential
 pytestmark = pytest.mark.anyio
 
 
+@pytest.mark.slow
 @on_one_loop
 async def test_single_partition_order_is_one_command() -> None:
     async with stocked() as (shop, clusters):
@@ -151,6 +152,7 @@ async def test_outage_at_or_after_the_decision_can_be_resolved(sku: str, index: 
         assert (found is None, await stock(shop)) == ((True, UNSOLD) if sku == A else (False, SOLD))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("kind", "expected"), [(Commit, UNSOLD), (Fulfill, SOLD)])
 async def test_cancelled_order_ends_its_reservations(kind: type, expected: object) -> None:
     async with stocked() as (shop, _):
@@ -161,6 +163,7 @@ async def test_cancelled_order_ends_its_reservations(kind: type, expected: objec
         assert await stock(shop) == expected
 
 
+@pytest.mark.slow
 @on_one_loop
 async def test_order_is_sold_even_if_its_key_was_reused_in_another_partition() -> None:
     async with stocked() as (shop, _):
@@ -169,6 +172,7 @@ async def test_order_is_sold_even_if_its_key_was_reused_in_another_partition() -
         assert await stock(shop) == SOLD
 
 
+@pytest.mark.slow
 @on_one_loop
 async def test_finish_orders_raises_if_the_primary_reservation_is_lost() -> None:
     async with stocked() as (shop, _):

@@ -8,6 +8,7 @@ from partitioned_shop import A, B, stocked
 pytestmark = [pytest.mark.anyio, pytest.mark.parametrize("anyio_backend", ["asyncio"])]
 
 
+@pytest.mark.slow
 async def test_return_to_a_supplier_lowers_received_in_each_partition() -> None:
     async with stocked() as (shop, _):
         await shop.adjust({A: -1, B: -1}, reason="returned", reference="PO")
@@ -16,6 +17,7 @@ async def test_return_to_a_supplier_lowers_received_in_each_partition() -> None:
         assert breakdowns == [{"received": -1}] * 4
 
 
+@pytest.mark.slow
 async def test_only_the_reversal_of_a_delivery_warns(caplog: pytest.LogCaptureFixture) -> None:
     async with stocked() as (shop, _):
         found = await shop.adjust({A: 1})

@@ -7,7 +7,7 @@ from partitioned_shop import ORDER, UNSOLD, A, C, on_one_loop, stock, stocked
 
 from distinv import InsufficientStock, InvalidRequest, ItemNotEmpty, calls
 
-pytestmark = [pytest.mark.anyio, on_one_loop]
+pytestmark = [pytest.mark.anyio, on_one_loop, pytest.mark.slow]
 
 
 async def test_happened_is_booked_within_a_partition() -> None:

@@ -10,6 +10,8 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.slow
+
 ROOT = Path(__file__).parents[2]
 PACKAGE = ROOT / "examples" / "lowest_load_election"
 
@@ -55,14 +57,12 @@ def look(*path: Path) -> dict[str, list[object]]:
     return answer
 
 
-@pytest.mark.slow
 def test_example_election_is_found_and_nominates_a_leader(site: Path) -> None:
     answer = look(site, ROOT)
     assert ["election", "lowest-load", "distinv-lowest-load-election 1.0.0"] in answer["listing"]
     assert answer["nominates"] == [1]
 
 
-@pytest.mark.slow
 def test_example_election_is_unknown_unless_installed() -> None:
     with pytest.raises(subprocess.CalledProcessError) as raised:
         look(ROOT)

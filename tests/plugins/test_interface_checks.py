@@ -189,6 +189,7 @@ async def test_plugin_with_the_whole_interface_gets_no_proxy() -> None:
     assert type(await create("discovery", listen=nothing, aclose=nothing)) is SimpleNamespace
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("virtual_time")
 @pytest.mark.parametrize(
     ("kind", "changes", "problem"),
@@ -239,6 +240,7 @@ async def test_server_raises_for_a_plain_log_method(tmp_path: Path) -> None:
             await north.ready()
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("virtual_time")
 async def test_client_fails_its_calls_for_a_plain_probe(tmp_path: Path) -> None:
     network = MemoryNetwork()
@@ -261,6 +263,7 @@ async def test_rejected_plugin_is_closed(kind: str, close: str) -> None:
     assert closed == [kind]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", _HOOKS)
 async def test_server_does_not_start_with_an_invalid_plugin(kind: str, tmp_path: Path) -> None:
     choice = {"observer": {}, "log": {"log": "mine://"}}.get(kind, {kind: "mine"})
@@ -283,6 +286,7 @@ async def test_client_does_not_start_with_an_invalid_plugin(kind: str) -> None:
         await client.__aenter__()
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("virtual_time")
 @pytest.mark.parametrize("method", ["targets", "listen", "refresh"])
 async def test_status_and_doctor_report_later_failures(method: str, tmp_path: Path) -> None:

@@ -45,6 +45,7 @@ def run_module(folder: Path, place: str, command: str) -> subprocess.CompletedPr
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("place", ["factory", "callback", "timer"])
 @pytest.mark.parametrize("kind", ["election", "multicast"])
 def test_strict_simulation_fails_with_the_traceback(
@@ -55,6 +56,7 @@ def test_strict_simulation_fails_with_the_traceback(
     assert FRAME in simulate(0, plan=PLAN, strict=True, **plugin).failure
 
 
+@pytest.mark.slow
 def test_lenient_simulation_logs_the_traceback(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -63,6 +65,7 @@ def test_lenient_simulation_logs_the_traceback(
     assert FRAME in caplog.text
 
 
+@pytest.mark.slow
 def test_hostile_election_passes_a_strict_simulation() -> None:
     assert simulate(0, plan=PLAN, election=Raising, strict=True).failure == ""
 

@@ -395,6 +395,7 @@ def hook(definition: str) -> str:
     return f"from distinv import hookimpl\n@hookimpl\ndef distinv_{definition}\n"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("source", "says"),
     [
@@ -422,6 +423,7 @@ def test_broken_plugin_warns_once_and_fails_only_if_selected(
         Plugins([sys.modules["unused"]])
 
 
+@pytest.mark.slow
 @pytest.mark.anyio
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])
 async def test_server_reports_the_broken_plugins_that_it_runs_without(site: Path, caplog) -> None:
@@ -442,6 +444,7 @@ async def test_server_reports_the_broken_plugins_that_it_runs_without(site: Path
 # --- the simulator ----------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "factory"), [("election", "ring.Ring"), ("multicast", "fanout.fanout")]
 )
@@ -481,6 +484,7 @@ def test_simulator_refuses_settings_that_displace_a_plugin(site: Path, kind: str
             draw_plan(1).changed([f"{name}=True", f"{kind}=mine"])
 
 
+@pytest.mark.slow
 def test_scripted_switch_works_with_an_installed_election(site: Path) -> None:
     source = hook("elections(): return {'mine': Ring}") + "from distinv.election.ring import Ring"
     install(site, "homework", source)

@@ -19,6 +19,7 @@ def test_changed(): assert OLD_NAME == 1
 MOVED = 'OLD_NAME = "NEW_NAME"'
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(shutil.which("git") is None, reason="git is not installed")
 @pytest.mark.parametrize(
     ("moved", "explained", "status", "says"),

@@ -61,6 +61,7 @@ def killed(folder: Path, server: Cluster) -> Path:
     return Path(shutil.copytree(folder / server.server_name, folder / "killed" / "node-0"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["sole voter", "three voters", "shared log"])
 async def test_backup_of_a_hanging_or_killed_server_is_complete(kind: str, tmp_path: Path) -> None:
     log = MemoryLogService().open if kind == "shared log" else None
@@ -73,6 +74,7 @@ async def test_backup_of_a_hanging_or_killed_server_is_complete(kind: str, tmp_p
     assert restore(saved[-1].path, tmp_path / "restored").digest == digest
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["three voters", "shared log"])
 async def test_every_server_records_that_it_is_up_to_date(kind: str, tmp_path: Path) -> None:
     log = MemoryLogService().open if kind == "shared log" else None
@@ -83,6 +85,7 @@ async def test_every_server_records_that_it_is_up_to_date(kind: str, tmp_path: P
             await eventually(lambda each=each: (up_to_date_at_us(each) or 0) > hour_ago_us)
 
 
+@pytest.mark.slow
 async def test_backup_omits_uncommitted_command(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -104,6 +107,7 @@ async def test_backup_omits_uncommitted_command(
     assert "are omitted" in err
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["sole voter", "shared log"])
 async def test_backup_of_a_single_server_includes_the_whole_journal(
     kind: str, tmp_path: Path
@@ -117,6 +121,7 @@ async def test_backup_of_a_single_server_includes_the_whole_journal(
     assert (saved.seq, saved.warning) == (SEQ, "")
 
 
+@pytest.mark.slow
 async def test_backup_warns_if_it_cannot_tell_which_entries_are_committed(
     tmp_path: Path,
 ) -> None:
@@ -131,6 +136,7 @@ async def test_backup_warns_if_it_cannot_tell_which_entries_are_committed(
     assert "(1) are omitted" in saved.warning
 
 
+@pytest.mark.slow
 async def test_lost_journal_is_reported(tmp_path: Path) -> None:
     async with selling(tmp_path, 1) as (servers, till):
         servers[0]._engine.machine.flush()
@@ -147,6 +153,7 @@ async def test_lost_journal_is_reported(tmp_path: Path) -> None:
     assert "cannot be read from the journal" in saved.warning
 
 
+@pytest.mark.slow
 async def test_verify_covers_unflushed_entries(tmp_path: Path) -> None:
     async with selling(tmp_path, 3) as (servers, _):
         directory = killed(tmp_path, servers[0])
@@ -168,6 +175,7 @@ async def test_verify_detects_that_the_shared_log_lost_a_recent_record(tmp_path:
     assert "has lost record" in await compare_with_log(store, service.open)
 
 
+@pytest.mark.slow
 async def test_restart_without_a_leader_keeps_the_record_of_applied_entries(tmp_path: Path) -> None:
     async with selling(tmp_path, 3) as (servers, _):
         directory = killed(tmp_path, servers[0])
@@ -176,6 +184,7 @@ async def test_restart_without_a_leader_keeps_the_record_of_applied_entries(tmp_
         assert back_up(directory, tmp_path / "backup").seq == SEQ
 
 
+@pytest.mark.slow
 async def test_server_overwrites_an_applied_file_from_another_cluster(tmp_path: Path) -> None:
     async with selling(tmp_path, 1):
         pass

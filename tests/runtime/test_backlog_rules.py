@@ -43,6 +43,7 @@ class Clock:
         self._on_sleep()
 
 
+@pytest.mark.slow
 def test_running_server_is_awaited_only_until_it_has_flushed(log, tmp_path, monkeypatch):
     log.directory(tmp_path, stored=3, journaled=0)
     clock = Clock(monkeypatch, lambda: log.store(tmp_path / STORE_FILE, 5))
@@ -94,6 +95,7 @@ def test_damage_after_the_applied_entries_is_reported(log, tmp_path):
     assert "the latest commands may be missing" in found.warning
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("before", "after", "applied", "committed"),
     [(THREE, SOLE, 2, []), (THREE, SOLE, 3, [3, 4]), (SOLE, THREE, 2, [])],
@@ -114,6 +116,7 @@ def test_store_that_does_not_record_its_voters_may_have_had_others(log, tmp_path
     assert (found.entries, indexes(found.undecided)) == ((), [5, 6])
 
 
+@pytest.mark.slow
 def test_only_a_store_with_the_name_and_the_journal_of_a_server_is_refused(tmp_path):
     for name in STORE_FILE, "shop.db":
         with InventoryStore(tmp_path / name) as store:

@@ -44,6 +44,7 @@ def shop(connect: Connect) -> Iterator[InventoryClient]:
         yield client
 
 
+@pytest.mark.slow
 def test_threads_share_a_client_without_overselling(shop: InventoryClient) -> None:
     def sell(till: int) -> int:
         sold = 0
@@ -60,6 +61,7 @@ def test_threads_share_a_client_without_overselling(shop: InventoryClient) -> No
     assert [server.role for server in shop.cluster().servers] == ["leader"]
 
 
+@pytest.mark.slow
 def test_blocking_client_supports_holds_files_and_watches(
     shop: InventoryClient, tmp_path: Path
 ) -> None:
@@ -79,6 +81,7 @@ def test_blocking_client_supports_holds_files_and_watches(
     assert (first.kind, first.seq) == ("ship", receipt.seq)
 
 
+@pytest.mark.slow
 def test_watch_sees_changes_made_in_another_thread(shop: InventoryClient) -> None:
     changes = shop.watch(kinds="ship")
     next(changes)  # No change is missed after this point.
@@ -88,6 +91,7 @@ def test_watch_sees_changes_made_in_another_thread(shop: InventoryClient) -> Non
     assert seen.seq == sold.result().seq
 
 
+@pytest.mark.slow
 def test_close_interrupts_calls_in_other_threads(connect: Connect) -> None:
     client = connect()
     changes = client.watch()

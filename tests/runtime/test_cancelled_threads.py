@@ -39,6 +39,7 @@ def let_the_loop_turn(loop: asyncio.AbstractEventLoop, turned: threading.Event) 
     turned.wait()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("uses_gevent", [False, True])
 async def test_cancelled_report_keeps_its_database_open_for_the_thread(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, uses_gevent: bool

@@ -79,6 +79,7 @@ async def test_three_servers_form_a_cluster_and_serve(tmp_path: Path, multicast:
             assert len({reply.state_digest for reply in replies}) == 1
 
 
+@pytest.mark.slow
 @both_loops
 async def test_stop_transfers_leadership_and_service_continues(
     tmp_path: Path, multicast: str
@@ -115,6 +116,7 @@ async def test_restarted_server_keeps_its_id_and_catches_up(tmp_path: Path, mult
             assert {reply.digest for reply in replies} == {(await inventory.digest()).value}
 
 
+@pytest.mark.slow
 async def test_store_survives_a_restart(tmp_path: Path) -> None:
     shop = FileCluster(tmp_path, expect=1)
     async with running(shop.server(0)), shop.client() as inventory:
@@ -125,6 +127,7 @@ async def test_store_survives_a_restart(tmp_path: Path) -> None:
         assert (await inventory.level("a")).on_hand == 5
 
 
+@pytest.mark.slow
 async def test_transfer_makes_the_named_server_leader(tmp_path: Path, multicast: str) -> None:
     # Use memory storage, because slow syncs would abort the transfer.
     shop = FileCluster(tmp_path, multicast=multicast, storage="memory")
@@ -337,6 +340,7 @@ class Watching:
         return {"listener": self._make(Listener), "raiser": self._make(Raiser)}
 
 
+@pytest.mark.slow
 @real_time
 async def test_observers_receive_events_and_their_errors_are_contained(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
@@ -384,6 +388,7 @@ async def test_datagram_flood_is_dropped_and_counted(tmp_path: Path) -> None:
         assert (await inventory.get_item("a")).version == 1
 
 
+@pytest.mark.slow
 @both_loops
 async def test_leader_transfers_leadership_when_its_task_is_cancelled(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
@@ -408,6 +413,7 @@ async def test_leader_transfers_leadership_when_its_task_is_cancelled(
     assert "node-2: transferred leadership; stopping" in messages
 
 
+@pytest.mark.slow
 async def test_last_server_does_not_log_a_transfer_of_leadership(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -423,6 +429,7 @@ async def test_last_server_does_not_log_a_transfer_of_leadership(
     assert f"{leader.server_name}: stopping" in caplog.messages
 
 
+@pytest.mark.slow
 @both_loops
 async def test_journal_uses_the_configured_segment_size(tmp_path: Path) -> None:
     for size in (64 << 10, 16 << 10):  # The size may change between two runs.

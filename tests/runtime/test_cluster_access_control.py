@@ -50,6 +50,7 @@ def till(name: str = "till-7", may: str = "till", key: bytes = KEY) -> Credentia
     return make_credential(key, make_claims(name, may))
 
 
+@pytest.mark.slow
 async def test_till_credential_can_only_read_and_sell(tmp_path: Path) -> None:
     shop = FileCluster(tmp_path, key=KEY, bind="127.0.0.1")
     async with (
@@ -279,6 +280,7 @@ async def test_no_request_fails_during_a_key_rotation(tmp_path: Path) -> None:
         assert len({each._engine.machine.digest().value for each in servers}) == 1
 
 
+@pytest.mark.slow
 async def test_duplicate_id_is_detected_during_key_rotation(tmp_path: Path) -> None:
     """The copy has only the old key, and the original already encrypts with the new key."""
     shop = FileCluster(tmp_path, expect=1, key=KEY, bind="127.0.0.1")
@@ -293,6 +295,7 @@ async def test_duplicate_id_is_detected_during_key_rotation(tmp_path: Path) -> N
                 await copy.ready()
 
 
+@pytest.mark.slow
 async def test_recovered_server_keeps_its_keyring(tmp_path: Path) -> None:
     """Otherwise it would accept a dropped key again."""
     shop = FileCluster(tmp_path, expect=1, key=KEY, bind="127.0.0.1")
@@ -329,6 +332,7 @@ async def test_key_rotation_distinguishes_servers_with_the_same_name(tmp_path: P
             await boss.use_key(NEW_KEY)
 
 
+@pytest.mark.slow
 async def test_revoked_client_receives_no_digest(tmp_path: Path) -> None:
     shop = FileCluster(tmp_path, expect=1, key=KEY, bind="127.0.0.1")
     async with (

@@ -77,6 +77,7 @@ async def test_servers_keep_working_if_joining_the_group_raises(
         await client.put_item("mug")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("how", ["restart", "recover", "restore", "restore until"])
 async def test_choice_outlives_the_cluster(tmp_path: Path, how: str) -> None:
     shop = FileCluster(tmp_path, expect=1)
@@ -108,6 +109,7 @@ async def test_leader_of_an_earlier_release_is_explained(
             await client.switch(election="ring")
 
 
+@pytest.mark.slow
 async def test_switch_needs_the_right_to_operate_and_valid_names(tmp_path: Path) -> None:
     key = bytes(range(32))
     shop = FileCluster(tmp_path, expect=1, key=key)

@@ -79,6 +79,7 @@ async def test_server_with_old_and_new_keys_discards_the_dropped_key(shared_log,
             assert second.status().seq == 2
 
 
+@pytest.mark.slow
 async def test_dropped_key_cannot_be_added_again(tmp_path):
     shop = FileCluster(tmp_path, expect=1, key=OLD, bind="127.0.0.1")
     async with running(shop.server(0)), shop.client("chief", key=NEW) as chief:
@@ -97,6 +98,7 @@ async def test_drop_key_rejects_a_credential_or_the_active_key(tmp_path):
                     await client._admin_request("drop_key", None, None, name=key_print(OLD))
 
 
+@pytest.mark.slow
 async def test_server_rejects_a_new_key_until_it_has_read_the_shared_log(tmp_path):
     """Otherwise a holder of the dropped key could add a key that survives the drop."""
     service = MemoryLogService()

@@ -81,6 +81,7 @@ def check_same(servers: Sequence[Cluster]) -> bool:
     return len({server.status().seq for server in servers}) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("method", ["on_send", "on_message"])
 async def test_failing_multicast_loses_no_commands(
     method: str, strategies: Strategies, tmp_path: Path, caplog: pytest.LogCaptureFixture
@@ -122,6 +123,7 @@ class Lost:
         raise OSError("closed by peer")
 
 
+@pytest.mark.slow
 async def test_servers_keep_running_if_discovery_fails(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:

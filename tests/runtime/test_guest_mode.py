@@ -27,6 +27,7 @@ async def _be_host(guest: Callable[[], Awaitable[None]]) -> None:
     (await done).unwrap()
 
 
+@pytest.mark.slow
 def test_servers_and_clients_run_in_trio_guest_mode(tmp_path: Path) -> None:
     """They must not mistake the host's event loop for their own."""
     config = config_of_its_own()

@@ -18,6 +18,7 @@ from distinv.testing import MemoryCluster, clock
 from distinv.transport.api import Address
 
 
+@pytest.mark.slow
 @pytest.mark.anyio
 @pytest.mark.parametrize("anyio_backend", [clock.jumping_clock("asyncio")], ids=["asyncio"])
 async def test_long_turns_send_signs_of_life_and_cause_no_election_on_a_shared_loop(

@@ -25,6 +25,7 @@ class Plugin:
         return {"tree": Tree}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("options", "expected"),
     [

@@ -20,6 +20,7 @@ def anyio_backend() -> str:
     return "asyncio"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("anyio_backend", ["trio"])
 async def test_killed_server_process_restarts_and_catches_up(
     tmp_path: Path, quick_program: tuple[str, str]

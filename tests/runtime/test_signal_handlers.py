@@ -55,6 +55,7 @@ def raising_in_callback(error: BaseException, number: int) -> Iterator[list[None
         sys.settrace(before)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ERRORS)
 def test_exception_in_any_progress_callback_is_raised_and_leaves_a_sound_store(
     tmp_path: Path, kind: type[BaseException]
@@ -84,6 +85,7 @@ def test_exception_in_any_progress_callback_is_raised_and_leaves_a_sound_store(
             assert store.state_digest() == log.machine.state_digest()
 
 
+@pytest.mark.slow
 @pytest.mark.anyio
 @both_loops
 async def test_cluster_raises_the_exception_of_a_signal_handler(

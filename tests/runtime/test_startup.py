@@ -109,6 +109,7 @@ async def test_error_names_the_port_in_use(tmp_path: Path) -> None:
         assert f"port {port}/udp of 127.0.0.1 is in use" in str(await startup_error(second))
 
 
+@pytest.mark.slow
 async def test_busy_default_port_falls_back_to_a_free_one(tmp_path: Path) -> None:
     config = config_of_its_own()
     config = evolve(config, network=evolve(config.network, port=free_port()))
@@ -126,6 +127,7 @@ async def test_locked_directory_error_names_the_holder(tmp_path: Path) -> None:
     assert "is in use by a running server (pid " in str(refusal)
 
 
+@pytest.mark.slow
 @about_files
 async def test_error_for_another_clusters_directory_names_both_clusters(tmp_path: Path) -> None:
     shop = FileCluster(tmp_path, expect=1)
@@ -145,6 +147,7 @@ async def make_some_history(shop: FileCluster) -> None:
         await inventory.receive({"a": 5})
 
 
+@pytest.mark.slow
 @about_files
 async def test_sole_server_that_has_lost_its_identity_does_not_start(
     tmp_path: Path,
@@ -163,6 +166,7 @@ async def test_sole_server_that_has_lost_its_identity_does_not_start(
     assert segment.read_bytes() == content
 
 
+@pytest.mark.slow
 @about_files
 async def test_store_without_its_journal_is_rejected(tmp_path: Path) -> None:
     shop = FileCluster(tmp_path, expect=1)
@@ -173,6 +177,7 @@ async def test_store_without_its_journal_is_rejected(tmp_path: Path) -> None:
     assert "but the journal ends at 0, so part of the journal is missing" in str(refusal)
 
 
+@pytest.mark.slow
 @about_files
 async def test_store_of_another_server_is_rejected(tmp_path: Path) -> None:
     for name in ("here", "there"):
@@ -183,6 +188,7 @@ async def test_store_of_another_server_is_rejected(tmp_path: Path) -> None:
     assert "differ at log entry" in str(refusal)
 
 
+@pytest.mark.slow
 @about_files
 async def test_lost_store_is_rebuilt_from_the_journal(tmp_path: Path) -> None:
     shop = FileCluster(tmp_path, expect=1)
@@ -204,6 +210,7 @@ async def test_memory_storage_writes_no_files(tmp_path: Path) -> None:
     assert list(tmp_path.iterdir()) == []
 
 
+@pytest.mark.slow
 async def test_failed_start_releases_its_resources(tmp_path: Path) -> None:
     async with on_loopback(tmp_path, data_dir=tmp_path / "first", bind="127.0.0.1:0") as first:
         port = first.address[1]

@@ -18,6 +18,7 @@ def anyio_backend():
     return "asyncio", {"use_uvloop": True}
 
 
+@pytest.mark.slow
 async def test_alarm_with_zero_delay_can_be_rescheduled():
     with closing(Alarm()) as alarm, anyio.move_on_after(30) as patience:
         alarm.set(0)

@@ -41,6 +41,7 @@ def test_signs_of_life_need_no_store_and_take_no_step(
     assert vars(engine.context.node) == before
 
 
+@pytest.mark.slow
 def test_client_stays_with_a_busy_leader(cluster: VirtualCluster) -> None:
     homes = list(cluster.till.homes)
     call = cluster.till.submit(calls.ship({"mug": 1}))
@@ -49,6 +50,7 @@ def test_client_stays_with_a_busy_leader(cluster: VirtualCluster) -> None:
     assert cluster.ends(call).error is None
 
 
+@pytest.mark.slow
 def test_status_waits_for_a_busy_leader(cluster: VirtualCluster) -> None:
     call = cluster.till.session.status(cluster.now, cluster.now + 10_000 * MS)
     cluster.till.wake()

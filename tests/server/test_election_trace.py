@@ -32,6 +32,7 @@ def steps(cluster: VirtualCluster) -> list[str]:
     return [line.text for line in sorted(lines, key=lambda line: line.election_ns)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("election", "announcement"), [("bully", "COORDINATOR"), ("ring", "ELECTED({})")]
 )
@@ -58,6 +59,7 @@ def test_each_survivor_marks_the_result_once() -> None:
     assert sorted(marks) == [0, 1, 1]
 
 
+@pytest.mark.slow
 def test_trace_changes_no_decision() -> None:
     traced = after_failover()
     plain = after_failover(traced=False)
@@ -65,6 +67,7 @@ def test_trace_changes_no_decision() -> None:
     assert steps(plain) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("describe", [None, lambda *_: 1 / 0, lambda *_: 7, lambda *_: "a\nb"])
 def test_bytes_replace_a_missing_or_faulty_description(monkeypatch, describe) -> None:
     monkeypatch.setattr(Bully, "describe_message", describe)
@@ -73,6 +76,7 @@ def test_bytes_replace_a_missing_or_faulty_description(monkeypatch, describe) ->
     assert not cluster.leader.engine.node.election_failure
 
 
+@pytest.mark.slow
 def test_trace_falls_silent_in_a_long_outage(monkeypatch) -> None:
     monkeypatch.setattr(election_trace, "LINES_MAX", 10)
     cluster = after_failover()

@@ -41,6 +41,7 @@ def follows(server: Server) -> bool:
     return server.engine.node.leader is not None
 
 
+@pytest.mark.slow
 def test_majority_continues_without_server_with_different_limits(
     network: VirtualNetwork,
 ) -> None:
@@ -59,6 +60,7 @@ def test_majority_continues_without_server_with_different_limits(
     assert network.run(10_000_000, lambda: follows(odd) and odd.engine.node.applied > 1)
 
 
+@pytest.mark.slow
 def test_leader_with_different_limits_loses_leadership(network: VirtualNetwork) -> None:
     servers = cluster(network)
     assert network.run(10_000_000, lambda: leaders(network))
@@ -69,6 +71,7 @@ def test_leader_with_different_limits_loses_leadership(network: VirtualNetwork) 
     assert not follows(leader)
 
 
+@pytest.mark.slow
 def test_limits_can_be_changed_by_rolling_restart(network: VirtualNetwork) -> None:
     servers = cluster(network)
     assert network.run(10_000_000, lambda: leaders(network))
@@ -81,6 +84,7 @@ def test_limits_can_be_changed_by_rolling_restart(network: VirtualNetwork) -> No
     assert network.run(10_000_000, lambda: all(map(follows, servers)))
 
 
+@pytest.mark.slow
 def test_cluster_does_not_bootstrap_while_limits_differ(
     network: VirtualNetwork,
 ) -> None:
@@ -92,6 +96,7 @@ def test_cluster_does_not_bootstrap_while_limits_differ(
     assert network.run(10_000_000, lambda: one.engine.cluster_id == odd.engine.cluster_id != 0)
 
 
+@pytest.mark.slow
 def test_new_server_with_different_limits_does_not_join(
     network: VirtualNetwork,
 ) -> None:

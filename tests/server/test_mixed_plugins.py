@@ -74,6 +74,7 @@ def wait_for_followers(cluster: VirtualCluster) -> None:
     cluster.run(1_000 * MS)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "multicasts",
     [
@@ -89,6 +90,7 @@ def test_mixed_multicasts_replicate_without_delay(multicasts: str) -> None:
         replicate(cluster)
 
 
+@pytest.mark.slow
 def test_strategy_serves_only_the_servers_that_use_it() -> None:
     cluster = cluster_of("framed", "framed", "fanout", "framed")
     leader, same, _, learner = cluster.servers
@@ -97,6 +99,7 @@ def test_strategy_serves_only_the_servers_that_use_it() -> None:
     assert strategy_of(leader).audience == {same.id, learner.id}
 
 
+@pytest.mark.slow
 def test_new_leader_with_another_multicast_serves_without_delay() -> None:
     cluster = cluster_of("fanout", "framed", "fanout")
     successor = cluster.servers[1]
@@ -105,6 +108,7 @@ def test_new_leader_with_another_multicast_serves_without_delay() -> None:
     cluster.until(lambda: successor.serves, 20 * MS)
 
 
+@pytest.mark.slow
 def test_leader_follows_a_rolling_change_of_multicast() -> None:
     cluster = cluster_of("framed", "framed", "framed")
     leader, same, changing = cluster.servers
@@ -116,6 +120,7 @@ def test_leader_follows_a_rolling_change_of_multicast() -> None:
         assert strategy_of(leader).audience == audience
 
 
+@pytest.mark.slow
 def test_follower_whose_multicast_failed_is_served_over_its_link() -> None:
     cluster = cluster_of("framed", "framed", "framed")
     failing = cluster.servers[1]
@@ -127,6 +132,7 @@ def test_follower_whose_multicast_failed_is_served_over_its_link() -> None:
     assert status(failing).multicast == "framed"
 
 
+@pytest.mark.slow
 def test_earlier_release_gets_the_link_only_after_missing_entries(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -9,8 +9,9 @@ from support.sweeps import sweep
 from distinv.api import calls, query_builders
 from distinv.errors import Unavailable
 
+pytestmark = pytest.mark.slow
 
-@pytest.mark.slow
+
 @pytest.mark.parametrize("seed", sweep(range(5), default=1))
 @pytest.mark.parametrize("who", ["leader", "follower"])
 def test_client_leaves_server_without_quorum_within_a_heartbeat(who: str, seed: int) -> None:

@@ -78,6 +78,7 @@ def test_new_operation_is_accepted_after_crash_before_first_election() -> None:
     assert new_operation(cluster) is None
 
 
+@pytest.mark.slow
 def test_new_operation_is_accepted_after_a_rolling_upgrade_and_a_crash() -> None:
     cluster = VirtualCluster(3, late=3)
     for protocol in (NEWEST - 1, NEWEST):
@@ -91,6 +92,7 @@ def test_new_operation_is_accepted_after_a_rolling_upgrade_and_a_crash() -> None
     assert new_operation(cluster) is None
 
 
+@pytest.mark.slow
 def test_new_operation_waits_for_a_voter_that_is_still_starting() -> None:
     cluster = VirtualCluster(3, late=1)
     leader = cluster.settle()
@@ -100,6 +102,7 @@ def test_new_operation_waits_for_a_voter_that_is_still_starting() -> None:
     assert cluster.ends(call).error is None
 
 
+@pytest.mark.slow
 def test_error_names_a_voter_that_is_down_and_was_never_seen() -> None:
     cluster = VirtualCluster(3, late=1)
     error = new_operation(cluster)
@@ -114,6 +117,7 @@ def test_error_names_a_voter_that_is_down_and_was_never_seen() -> None:
     assert new_operation(cluster) is None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("down", [False, True])
 def test_downgraded_voter_blocks_new_operation(down: bool) -> None:
     cluster = settled()
@@ -147,6 +151,7 @@ def test_outdated_learner_still_blocks_new_operations_after_a_failover() -> None
     assert new_operation(cluster) is None, "a long-silent learner is dropped"
 
 
+@pytest.mark.slow
 def test_learner_that_joins_and_dies_does_not_block_the_new_operation() -> None:
     cluster = settled(4)
     learner = cluster.servers[3]
@@ -182,6 +187,7 @@ def test_replayed_beacon_does_not_hide_a_downgrade() -> None:
     assert agreed(cluster) == NEWEST - 1
 
 
+@pytest.mark.slow
 def test_new_operation_is_logged_only_after_its_protocol_is_enabled(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -205,6 +211,7 @@ def test_new_operation_is_logged_only_after_its_protocol_is_enabled(
     assert agreed(cluster) == NEWEST - 1
 
 
+@pytest.mark.slow
 def test_new_operation_is_accepted_in_a_session_from_before_the_upgrade() -> None:
     cluster = settled()
     old = follower(cluster)
@@ -221,6 +228,7 @@ def test_new_operation_is_accepted_in_a_session_from_before_the_upgrade() -> Non
     )
 
 
+@pytest.mark.slow
 def test_old_operation_does_not_enable_a_protocol_that_a_voter_may_lack() -> None:
     cluster = settled()
     old, leader = follower(cluster), cluster.leader

@@ -12,6 +12,8 @@ from distinv.config import Limits
 from distinv.testing.virtual_hosts import MULTICASTS, Server
 from distinv.testing.virtual_network import BROADCAST
 
+pytestmark = pytest.mark.slow
+
 
 def cluster_with(multicast: str = "fanout", **limits: int) -> VirtualCluster:
     cluster = VirtualCluster(3, late=3, limits=Limits(link_queue_bytes=1_000, **limits))

@@ -118,6 +118,7 @@ def test_switch_changes_only_the_named_kind_on_every_server() -> None:
         assert len(server.logged("it overrides this server's --election bully")) == 1
 
 
+@pytest.mark.slow
 def test_switch_is_the_first_command_of_a_cluster() -> None:
     cluster = VirtualCluster(3)
     switch(cluster, "ring/group")
@@ -183,6 +184,7 @@ def test_switch_is_rejected_if_one_voter_cannot_create_the_plugin(
     assert f"Repair it on {server.name}, and" in text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("tried", "counts"), [("/custom", False), ("", True)])
 def test_reply_of_an_earlier_release_counts_but_a_late_reply_does_not(
     tried: str, counts: bool
@@ -197,6 +199,7 @@ def test_reply_of_an_earlier_release_counts_but_a_late_reply_does_not(
     assert (cluster.ends(call).error is None) is counts
 
 
+@pytest.mark.slow
 def test_status_reports_a_failed_election_until_it_is_replaced() -> None:
     def failing(context: Any) -> Any:
         return type("Failing", (Ring,), {"on_leader": lambda *_: broken(None)})(context)
@@ -212,6 +215,7 @@ def test_status_reports_a_failed_election_until_it_is_replaced() -> None:
     assert not status(follower).plugin_failures
 
 
+@pytest.mark.slow
 def test_only_built_in_plugins_can_be_selected_while_a_voter_is_down() -> None:
     cluster = new_cluster()
     down = cluster.leader
@@ -285,6 +289,7 @@ def test_learner_without_a_working_plugin_falls_back(installed: Any, problem: st
     assert not status(learner).plugin_problems
 
 
+@pytest.mark.slow
 def test_repeating_a_switch_revives_a_failed_multicast() -> None:
     cluster = new_cluster()
     switch(cluster, "/custom")
@@ -308,6 +313,7 @@ class Swallowing(Fanout):
         return ()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", [Unfinished, Swallowing])
 def test_cluster_can_switch_away_from_plugins_that_do_not_work(kind: type[Fanout]) -> None:
     cluster = new_cluster()
@@ -372,6 +378,7 @@ def test_lost_switch_does_not_block_later_ones(fate: str) -> None:
     assert in_use(cluster) == ["bully/group"] * 3
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("names", "round_trips"), [("ring/group", 1), ("custom/custom", 2)])
 def test_switch_needs_no_retry(names: str, round_trips: int) -> None:
     """A leader that does not last for the client's backoff must still be able to switch."""
@@ -381,6 +388,7 @@ def test_switch_needs_no_retry(names: str, round_trips: int) -> None:
     cluster.until(lambda: cluster.leader.machine.plugins.election.count, 200 * round_trips + 150)
 
 
+@pytest.mark.slow
 def test_reply_of_a_voter_does_not_count_after_its_restart() -> None:
     cluster = new_cluster()
     voter, slow, leader = cluster.servers
@@ -395,6 +403,7 @@ def test_reply_of_a_voter_does_not_count_after_its_restart() -> None:
     assert "not installed on s1;" in str(cluster.ends(call).error)
 
 
+@pytest.mark.slow
 def test_voter_that_never_replies_does_not_block_other_switches() -> None:
     cluster = new_cluster()
     cluster.servers[0].engine.control.switches.on_message = lambda *_: None  # type: ignore[method-assign]
@@ -465,6 +474,7 @@ def test_switches_under_load_loss_and_crashes_fail_no_call(seed: int) -> None:
     assert not any(server.logged("has been disabled") for server in cluster.servers)
 
 
+@pytest.mark.slow
 def test_state_before_the_first_switch_restores_the_own_plugins() -> None:
     """A repair installs such a state if the snapshot is older than the switch."""
     cluster = new_cluster()

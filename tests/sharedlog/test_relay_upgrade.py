@@ -58,6 +58,7 @@ async def settings_of(cluster):
     return cluster.servers[0].cluster._engine.machine.cluster_settings
 
 
+@pytest.mark.slow
 async def test_old_operation_enables_the_new_protocol_after_a_rolling_upgrade():
     async with old_shop() as (cluster, client):
         for number, protocol in enumerate((2, NEWEST_PROTOCOL)):
@@ -67,6 +68,7 @@ async def test_old_operation_enables_the_new_protocol_after_a_rolling_upgrade():
             assert await settings_of(cluster) == ClusterSettings(protocol)
 
 
+@pytest.mark.slow
 async def test_new_relay_says_why_a_new_operation_must_wait(monkeypatch):
     monkeypatch.setitem(commands.OPERATION_SINCE, commands.PutItem, 3)
     async with old_shop() as (cluster, _):
@@ -79,6 +81,7 @@ async def test_new_relay_says_why_a_new_operation_must_wait(monkeypatch):
             await client.put_item("mug")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("upgraded", [1, 2])
 async def test_new_relay_creates_a_location_before_it_knows_the_other_servers(upgraded):
     async with old_shop() as (cluster, _):

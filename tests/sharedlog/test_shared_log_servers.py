@@ -58,6 +58,7 @@ def current_server_of(client):
     return next((each.name for each in client.servers if each.home), None)
 
 
+@pytest.mark.slow
 @both_loops
 async def test_one_relay_of_three_keeps_the_cluster_available():
     async with shop() as (_, cluster, client):
@@ -147,6 +148,7 @@ async def test_duplicate_records_in_reverse_order_have_no_effect():
         await cluster.converged()
 
 
+@pytest.mark.slow
 async def test_lagging_relay_does_not_skip_a_new_revocation():
     key = new_key()
     async with shop(2, key=key) as (service, cluster, client):
@@ -159,6 +161,7 @@ async def test_lagging_relay_does_not_skip_a_new_revocation():
         assert [each.name for each in await client.revoked()] == ["till-7"]
 
 
+@pytest.mark.slow
 async def test_client_can_fulfill_a_reservation_just_made_on_another_server():
     key = new_key()
     till = make_credential(key, make_claims("till-7", "till", locations=["main"]))
@@ -249,6 +252,7 @@ async def test_log_is_not_trimmed_if_the_snapshot_lost_a_chunk(before, monkeypat
         await eventually(lambda: log.trimmed, SNAPSHOT_DEADLINE_S)
 
 
+@pytest.mark.slow
 async def test_snapshot_is_kept_even_if_the_list_of_blobs_is_outdated(monkeypatch):
     async def names(self):
         return [name for name in await MemoryLog.names(self) if not name.endswith("-0")]
@@ -311,6 +315,7 @@ async def test_server_detects_that_a_newer_snapshot_lacks_a_revocation():
         await eventually(lambda: unaware.failure)
 
 
+@pytest.mark.slow
 @both_loops
 async def test_deleted_log_is_not_recreated():
     async with shop() as (service, cluster, _):
@@ -319,6 +324,7 @@ async def test_deleted_log_is_not_recreated():
         assert not service.logs["shop"].blobs
 
 
+@pytest.mark.slow
 async def test_server_pointed_at_the_wrong_log_stops_and_leaves_the_log_usable():
     async with shop(1) as (service, _, client), shop(1) as (other, strays, _):
         other.become(service.logs)
@@ -327,6 +333,7 @@ async def test_server_pointed_at_the_wrong_log_stops_and_leaves_the_log_usable()
         assert (await client.ship({"MUG": 1})).seq == 3
 
 
+@pytest.mark.slow
 async def test_servers_skip_invalid_records_but_stop_on_a_newer_format():
     async with shop() as (service, cluster, client):
         real = service.logs["shop"].records[-1].payload
@@ -338,6 +345,7 @@ async def test_servers_skip_invalid_records_but_stop_on_a_newer_format():
         await eventually(lambda: all(isinstance(s.failure, UpgradeNeeded) for s in cluster.servers))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("wrong_by_s", [0, 86_400, -86_400])
 async def test_reservation_ttl_holds_despite_wrong_service_clock(wrong_by_s):
     async with shop(2) as (service, _, client):
@@ -364,6 +372,7 @@ async def test_new_limits_apply_once_every_server_has_them():
             await client.ship({"MUG": 6})
 
 
+@pytest.mark.slow
 async def test_largest_command_fits_a_record_and_a_larger_one_is_rejected():
     def command(count):
         return together(
@@ -381,6 +390,7 @@ async def test_largest_command_fits_a_record_and_a_larger_one_is_rejected():
             await backend_of(client).send(command(count + 2), None)
 
 
+@pytest.mark.slow
 async def test_voter_and_leader_requests_are_rejected_on_a_shared_log():
     async with shop() as (_, cluster, client):
         with pytest.raises(InvalidRequest, match="no voters or leader"):
@@ -419,6 +429,7 @@ async def test_delayed_request_to_allow_credentials_cannot_undo_a_revocation(stu
         assert [each.name for each in await client.revoked()] == ["till-7"]
 
 
+@pytest.mark.slow
 async def test_servers_sharing_an_address_do_not_flood_the_log():
     service = Service()
     async with AsyncExitStack() as stack:
@@ -428,6 +439,7 @@ async def test_servers_sharing_an_address_do_not_flood_the_log():
         assert service.logs["shop"].last_index < 30
 
 
+@pytest.mark.slow
 async def test_slow_log_service_causes_no_errors():
     async with shop(1) as (service, _, client):
         service.opened[0].lag_s = 1.5
@@ -487,6 +499,7 @@ async def test_another_server_saves_the_snapshot_if_the_first_fails():
         await eventually(lambda: service.logs["shop"].trimmed, SNAPSHOT_DEADLINE_S)
 
 
+@pytest.mark.slow
 async def test_servers_validate_a_command_that_its_writer_did_not_check(monkeypatch):
     monkeypatch.setattr(ClientHandler, "_acceptable", lambda *_: True)
     async with shop(2) as (_, cluster, client):

@@ -80,6 +80,7 @@ async def skus(client):
     return [item.sku for item in (await client.list_items()).items]
 
 
+@pytest.mark.slow
 async def test_only_the_oversized_command_fails():
     async with shop(2) as (service, _, client):
 
@@ -97,6 +98,7 @@ async def test_only_the_oversized_command_fails():
         await client.execute(LARGE)
 
 
+@pytest.mark.slow
 async def test_client_does_not_switch_servers_when_a_command_is_too_large(monkeypatch):
     """With an attempt in flight on the first server, a later rejection would not be definite."""
     async with shop(2) as (_, cluster, client):
@@ -119,6 +121,7 @@ async def test_client_does_not_switch_servers_when_a_command_is_too_large(monkey
         assert "no_leader" not in reasons
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("timeouts", [0, 10**6], ids=["rejected", "timed out"])
 async def test_oversized_batch_of_small_commands_is_split(timeouts):
     async with shop(1) as (service, _, client):
@@ -141,6 +144,7 @@ async def test_rejected_command_has_no_effect_if_an_earlier_attempt_arrives_late
         assert await skus(client) == ["MUG"]
 
 
+@pytest.mark.slow
 async def test_server_keeps_working_if_the_log_does_not_report_its_size_limit():
     """Plugins written before ValueTooLarge existed do not report their limit."""
     async with shop(1) as (service, _, client):
@@ -167,6 +171,7 @@ async def test_snapshot_chunks_shrink_to_fit_the_limit():
         assert away.cluster.status().seq == 17
 
 
+@pytest.mark.slow
 async def test_restore_succeeds_if_the_size_limit_is_lowered_during_upload(tmp_path: Path):
     """A chunk stored before the limit was lowered is longer than the chunk in the retry."""
 

@@ -65,6 +65,7 @@ def test_journal_spans_many_segments(tmp_path: Path) -> None:
     storage.close()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("payload_bytes", [2_900, 3_000, 3_100, 3_500, 4_096, 5_000, 4 << 20])
 def test_entry_larger_than_a_segment_is_stored(payload_bytes: int, tmp_path: Path) -> None:
     """Large entries come first, after a small one, twice in a row, and before small ones."""

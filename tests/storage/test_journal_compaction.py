@@ -80,6 +80,7 @@ def test_segments_below_the_base_are_deleted(kept: int, tmp_path: Path) -> None:
     assert (found.entries, found.birth, found.base, found.promised) == expected
 
 
+@pytest.mark.slow
 def test_compaction_bounds_disk_and_memory_use(tmp_path: Path) -> None:
     storage, _ = reopened(tmp_path)
     entries = log_of(*(b"x" * (number * 7 % 1_500) for number in range(400)))

@@ -91,6 +91,7 @@ def crash(path: Path, files: CrashingFiles, last: list[Record], kept: Callable[[
 CASES = [as_the_first_write, within_a_segment, as_the_first_of_a_segment, larger_than_a_segment]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("prepare", CASES)
 def test_commit_is_atomic_under_torn_writes(prepare: Prepare, tmp_path: Path) -> None:
     """Try every subset of the last write's sectors, or a sample if there are too many."""
@@ -116,6 +117,7 @@ def test_commit_is_atomic_under_torn_writes(prepare: Prepare, tmp_path: Path) ->
         assert read_back(path) == (state_before, True), f"sectors {subset:b}"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("prepare", CASES)
 def test_journal_remains_usable_after_torn_writes(prepare: Prepare, tmp_path: Path) -> None:
     """Torn and complete writes alternate, and only the complete ones are recovered."""

@@ -157,6 +157,7 @@ def test_version_1_journal_with_torn_first_write_is_upgraded(tmp_path: Path) -> 
     assert (found.node, torn, versions(tmp_path)[:2]) == (IDENTITY.node, False, [1, 2])
 
 
+@pytest.mark.slow
 def test_flipped_bit_in_version_1_journal_is_detected(tmp_path: Path) -> None:
     directory_of_version_1(tmp_path)
     for number in (1, 2, 3):

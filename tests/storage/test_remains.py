@@ -93,6 +93,7 @@ def test_every_single_bit_of_a_sector_is_corrected():
         assert restore_sector((1 << bit).to_bytes(SECTOR_BYTES)) is None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", sweep(range(30), default=3))
 def test_flipped_bit_costs_nothing_even_without_a_store(tmp_path, seed):
     random = Random(seed)

@@ -177,4 +177,4 @@ JournalAndMemory.TestCase.settings = settings(
     stateful_step_count=20,
     suppress_health_check=[HealthCheck.too_slow],
 )
-TestJournalAndMemory = JournalAndMemory.TestCase
+TestJournalAndMemory = pytest.mark.slow(JournalAndMemory.TestCase)

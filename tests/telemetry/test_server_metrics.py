@@ -112,6 +112,7 @@ async def test_idle_server_ticks_and_reports_a_lost_quorum(monkeypatch):
             await eventually(lambda: not recorder.of(leader, Tick)[-1].has_leader)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])
 async def test_metrics_count_commands_syncs_and_elections():
     metrics = ServerMetrics()
@@ -129,6 +130,7 @@ async def test_metrics_count_commands_syncs_and_elections():
     assert value("distinv_has_leader") is None
 
 
+@pytest.mark.slow
 async def test_gauge_counts_the_short_levels(monkeypatch):
     monkeypatch.setattr("distinv.runtime.driver._TICK_S", 0.01)
     metrics = ServerMetrics()

@@ -21,6 +21,7 @@ def recording():
     return Tracing(provider), spans.get_finished_spans
 
 
+@pytest.mark.slow
 async def test_client_and_server_spans_form_one_trace():
     tracing, finished = recording()
     async with MemoryCluster(plugins=[tracing]) as shop, shop.client(tracer=tracing) as client:
@@ -44,6 +45,7 @@ async def test_server_traces_only_sampled_commands():
     assert finished() == ()
 
 
+@pytest.mark.slow
 async def test_span_status_is_error_for_an_outage_but_not_a_rejection():
     tracing, finished = recording()
     async with MemoryCluster(1) as shop, shop.client(tracer=tracing) as client:

@@ -378,6 +378,7 @@ GIVEN: dict[str, list[dict[str, object]]] = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", PROPERTIES)
 def test_election_in_the_manual_passes_the_suite(name: str) -> None:
     text = (ROOT / "docs" / "extend/plugins.md").read_text("utf-8")

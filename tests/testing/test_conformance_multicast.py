@@ -32,6 +32,7 @@ TestGroup = MulticastSuite.of(group)
 TestNumbered = MulticastSuite.of(Numbered)
 
 
+@pytest.mark.slow
 class TestRelaying(MulticastSuite):
     factory = staticmethod(Relaying)
 
@@ -233,6 +234,7 @@ BROKEN_PLUGINS: list[tuple[str, MulticastFactory]] = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("name", "factory"), BROKEN_PLUGINS)
 def test_suite_fails_for_broken_multicast(name: str, factory: MulticastFactory) -> None:
     arguments = {"count": 3} if name == "test_without_faults_everything_arrives" else {}
@@ -260,6 +262,7 @@ def test_suite_reports_a_safety_violation(monkeypatch: pytest.MonkeyPatch) -> No
         run_them_all()
 
 
+@pytest.mark.slow
 def test_suite_allows_a_multicast_to_stall() -> None:
     MulticastSuite.of(
         Stalls

@@ -95,6 +95,7 @@ def test_diagram_uses_the_standard_names_of_election_messages(
     assert words <= {*re.findall(r"[A-Z]{6,}", tips)}
 
 
+@pytest.mark.slow
 def test_diagram_asks_the_election_plugin_for_the_names_of_its_messages(
     crash: Recording, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -208,6 +209,7 @@ def test_diagram_option_writes_the_file_and_reports_the_window(
     assert ET.fromstring(file.read_text("utf-8"))[0].text == "Seed 5: 3 servers, election ring"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("options", "text"),
     [

@@ -167,6 +167,7 @@ def test_comparison_reports_failed_runs(capsys: Capture) -> None:
     assert "omits 1 failed runs" in capsys.readouterr().out
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("options", "text"),
     [

@@ -130,6 +130,7 @@ async def test_memory_cluster_does_not_report_a_partitioned_server_as_leader(
         assert old.follows == new.cluster.node_id
 
 
+@pytest.mark.slow
 async def test_servers_on_the_same_side_of_a_partition_can_communicate(
     distinv_cluster: MemoryCluster,
 ) -> None:
@@ -146,6 +147,7 @@ async def test_servers_on_the_same_side_of_a_partition_can_communicate(
     assert three.running
 
 
+@pytest.mark.slow
 async def test_memory_cluster_survives_leader_stop_and_rolling_restart(
     distinv_cluster: MemoryCluster,
 ) -> None:
@@ -174,6 +176,7 @@ async def test_memory_cluster_accepts_faults_election_and_key() -> None:
         await cluster.converged()
 
 
+@pytest.mark.slow
 async def test_memory_server_failure_does_not_fail_the_test(distinv_cluster: MemoryCluster) -> None:
     victim = (await distinv_cluster.followers())[0]
     victim._storage.fail("the disk is full")
@@ -184,6 +187,7 @@ async def test_memory_server_failure_does_not_fail_the_test(distinv_cluster: Mem
         await inventory.receive({"MUG": 1})
 
 
+@pytest.mark.slow
 async def test_memory_cluster_timeout_names_the_awaited_condition(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -203,6 +207,7 @@ async def test_memory_cluster_propagates_exceptions_unwrapped() -> None:
     assert not any(server.running for server in cluster.servers)
 
 
+@pytest.mark.slow
 async def test_memory_cluster_uses_no_threads(monkeypatch: pytest.MonkeyPatch) -> None:
     def fail(*arguments: object, **settings: object) -> None:
         raise AssertionError("a thread was started")
@@ -251,6 +256,7 @@ async def test_jumping_clock_skips_a_ten_minute_timeout() -> None:
         assert (await inventory.get_item("MUG")).sku == "MUG"
 
 
+@pytest.mark.slow
 async def test_reservations_expire_under_the_jumping_clock() -> None:
     """Log timestamps must follow the loop's clock, or reservations would not expire in a test."""
     async with MemoryCluster(1) as cluster, cluster.client() as inventory:

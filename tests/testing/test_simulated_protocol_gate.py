@@ -41,6 +41,7 @@ def test_checker_allows_version_mismatch_for_a_future_protocol(
     assert any("VersionMismatch" in line for line in outcome.lines)
 
 
+@pytest.mark.slow
 def test_checker_fails_on_a_version_mismatch_if_the_protocol_is_enabled(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -69,6 +70,7 @@ def test_checker_fails_if_an_applied_command_reported_a_version_mismatch(
     assert "took effect although the client was told that it had failed" in first_failure()
 
 
+@pytest.mark.slow
 def test_checker_fails_on_a_version_mismatch_if_all_servers_are_current(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

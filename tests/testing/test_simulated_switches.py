@@ -28,6 +28,7 @@ def trace_of(*switches: tuple[str, str], seed: int = 0, **settings: object) -> s
     return "\n".join(outcome.lines)
 
 
+@pytest.mark.slow
 def test_many_plans_switch_mix_plugins_or_use_connections() -> None:
     plans = [draw_plan(seed) for seed in range(LATER_SEEDS, LATER_SEEDS + 100)]
     assert sum(Switch in map(type, plan.faults) for plan in plans) > 35

@@ -15,6 +15,8 @@ from distinv.testing.simulator.cluster.workload import SETUP, Workload
 from distinv.testing.virtual_network import EPOCH_US
 from distinv.wire.versions import NEWEST_PROTOCOL
 
+pytestmark = pytest.mark.slow
+
 
 def test_workload_generates_every_command_of_the_reference_model() -> None:
     workload = Workload(Random(0), History(Limits()), any_command=True, archiving=True)
@@ -45,7 +47,6 @@ def cases_of(model: ReferenceModel, operations: list) -> set[str]:
     return {case for case, is_reached in cases.items() if is_reached}
 
 
-@pytest.mark.slow
 def test_short_runs_reach_the_rare_cases_of_orders_and_stocktakes() -> None:
     reached: set[str] = set()
     for seed in range(30):
@@ -60,7 +61,6 @@ def test_short_runs_reach_the_rare_cases_of_orders_and_stocktakes() -> None:
     assert len(reached) == 10, reached
 
 
-@pytest.mark.slow
 def test_short_runs_create_shortfalls_and_pay_them_off() -> None:
     creating, paying = set(), set()
     for seed in range(30):

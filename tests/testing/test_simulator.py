@@ -163,6 +163,7 @@ def test_simulation_does_not_depend_on_pythonhashseed() -> None:
     assert printed.strip() == simulate(24).digest
 
 
+@pytest.mark.slow
 def test_different_seeds_produce_different_runs() -> None:
     assert simulate(1, plan=TINY).digest != simulate(2, plan=TINY).digest
 
@@ -256,6 +257,7 @@ def test_invalid_plan_setting_error_states_the_allowed_values(setting: str, allo
     assert "\n" not in str(raised.value)
 
 
+@pytest.mark.slow
 def test_generated_plan_settings_are_within_their_bounds() -> None:
     for seed in range(200):
         plan = draw_plan(seed)
@@ -282,6 +284,7 @@ def test_unknown_fault_number_is_rejected(number: int) -> None:
         trace.run_seed(7, faults=[0, number])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("arguments", [["--seeds=-5:3"], ["--seed", "-1"], ["--seed", "x"]])
 def test_invalid_seed_is_rejected(arguments: list[str], capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit) as exit:
@@ -407,6 +410,7 @@ def test_failing_seed_prints_the_replay_command(
     assert trace.run_seed(int(failing), injected_bug=CANARY) == 1
 
 
+@pytest.mark.slow
 def test_default_seed_range_is_derived_from_the_time(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -502,6 +506,7 @@ def test_replay_command_includes_plan_changes(capsys: pytest.CaptureFixture[str]
     assert report["again"] == "distinv simulate --seed 5 --trace --set clients=1 --faults 0"
 
 
+@pytest.mark.slow
 def test_passing_seed_cannot_be_shrunk(draw: Callable[[Plan], None]) -> None:
     draw(TINY)
     with pytest.raises(ConfigError, match="nothing to shrink"):

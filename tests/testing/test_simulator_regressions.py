@@ -294,6 +294,7 @@ def test_single_server_is_chosen_as_the_quorum_even_before_bootstrap() -> None:
     assert run.budget.choose_quorum() == run.servers
 
 
+@pytest.mark.slow
 def test_simulator_does_not_wipe_a_learner_that_may_soon_become_a_voter() -> None:
     run = running(4)
     assert run.budget.may_lose(learner_of(run))
@@ -328,6 +329,7 @@ def test_slow_disks_raise_the_event_limit(monkeypatch: pytest.MonkeyPatch) -> No
         quick.world.check_spinning()
 
 
+@pytest.mark.slow
 def test_slow_disks_extend_timeouts_fivefold() -> None:
     """A factor of three is too small if two servers reject the leader one after the other."""
 
@@ -361,6 +363,7 @@ def test_version_is_unknown_while_a_vanished_learner_is_expected() -> None:
     assert history.acquainted() is not None
 
 
+@pytest.mark.slow
 def test_wiped_server_gets_both_keys_during_a_key_rotation() -> None:
     run = running(3, sealed=True)
     old, new, server = run.world.key, run.world.next_key, run.servers[0]
@@ -384,6 +387,7 @@ def test_sim_client_retries_its_final_command_after_session_expiry() -> None:
     wake.assert_called()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("other_switch", "repeats"), [(None, False), (-0.1, False), (0.4, False), (0.6, True)]
 )

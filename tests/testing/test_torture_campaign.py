@@ -103,6 +103,7 @@ def test_torture_over_tcp_reports_the_sockets_that_the_servers_used(
     assert (report["sockets"]["udp"] == 0) == (option == "--transport")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("arguments", "complaint"),
     [
@@ -140,6 +141,7 @@ def test_missing_history_file_is_a_usage_error(
     assert (status, printed["error"]["code"]) == (2, "config")
 
 
+@pytest.mark.slow
 def test_unknown_torture_fault_is_a_usage_error(capsys: pytest.CaptureFixture[str]) -> None:
     status, printed = torture(capsys, "--faults", "pause,gremlins")
     assert status == 2
@@ -169,6 +171,7 @@ def test_campaign_rejects_a_server_count_out_of_range(servers: int) -> None:
         run_campaign(Settings(servers=servers))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("option", "value", "complaint"),
     [
@@ -191,6 +194,7 @@ def test_invalid_torture_option_error_states_the_allowed_values(
     assert f"argument {option}: {complaint}" in capsys.readouterr().err
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "given", [("--duration", "5"), ("--faults", ""), ("--namespaces",), ("--leader-kills", "1")]
 )
@@ -229,6 +233,7 @@ def test_interrupted_campaign_reports_neither_a_verdict_nor_downtime() -> None:
     assert (report["verdict"], report["write_gap_ms_max"]) == ("interrupted", None)
 
 
+@pytest.mark.slow
 def test_unknown_torture_bug_is_a_usage_error(capsys: pytest.CaptureFixture[str]) -> None:
     status, printed = torture(capsys, "--inject-bug", "gremlins")
     assert (status, printed["error"]["code"]) == (2, "config")
@@ -248,6 +253,7 @@ def test_namespaces_campaign_is_skipped_without_root(
     assert "root is required" in printed["reason"]
 
 
+@pytest.mark.slow
 def test_namespaces_campaign_is_skipped_without_the_ip_command(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:

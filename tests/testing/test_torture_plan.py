@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections import Counter
 from itertools import islice
 
+import pytest
+
 from distinv.testing.torture.faults import plan
 from distinv.testing.torture.faults.plan import Kind, leader_kills, other_faults
 
@@ -17,6 +19,7 @@ def test_torture_schedule_is_deterministic_for_a_seed() -> None:
     assert kills == list(islice(leader_kills(7, 5), 100))
 
 
+@pytest.mark.slow
 def test_two_minute_schedule_contains_the_documented_faults() -> None:
     """Only 75 seconds are counted, which leaves over a third of the time for injecting faults."""
     for seed in range(100):

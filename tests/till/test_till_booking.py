@@ -153,6 +153,7 @@ def test_short_line_waits_for_the_upgrade_of_the_servers(shop, till):
     assert shop.net("VASE") == -1
 
 
+@pytest.mark.slow
 def test_huge_receipt_is_booked_despite_shortfalls(shop, till):
     skus = [f"ITEM-{number}" for number in range(1_200)]
     shop.store.execute([calls.put_item(sku) for sku in skus])
@@ -244,6 +245,7 @@ def test_online_receipt_costs_one_request(shop, till, sku):
     assert till.connection.requests == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("outage", [10, 2 * MINUTE, 30 * DAY])
 def test_receipt_costs_at_most_three_requests_after_an_outage_and_a_restart(shop, till, outage):
     def requests_for(numbers):

@@ -18,6 +18,7 @@ from distinv.testing import MemoryCluster, jumping_clock
 from distinv.wire.keyring import make_credential
 
 
+@pytest.mark.slow
 def test_blocking_till_books_in_the_background(tmp_path):
     with MemoryCluster(1).blocking_client() as inventory:
         inventory.put_item("MUG")
@@ -73,6 +74,7 @@ def test_blocking_sync_gives_up_when_the_background_attempt_times_out(shop, monk
         assert connection.requests == 1
 
 
+@pytest.mark.slow
 @pytest.mark.anyio
 async def test_async_till_opens_and_sells_during_an_outage_and_catches_up(tmp_path):
     async with MemoryCluster(1) as cluster, cluster.client() as office:
@@ -90,6 +92,7 @@ async def test_async_till_opens_and_sells_during_an_outage_and_catches_up(tmp_pa
             await eventually(lambda: office.ledger(reference=sale))
 
 
+@pytest.mark.slow
 @pytest.mark.anyio
 async def test_credential_of_one_shop_suffices_until_it_is_revoked(tmp_path, caplog):
     behind_us = 3_600_000_000

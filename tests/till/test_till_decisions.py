@@ -106,6 +106,7 @@ def test_void_return_makes_room_for_the_right_one(shop, till):
     assert shop.net() == 8
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("past", ["archive", "archive and older journal", "new inventory"])
 def test_void_of_a_sale_that_the_ledger_lacks_waits_for_a_person(shop, till, past):
     till.sell(1, {"MUG": 2})
@@ -143,6 +144,7 @@ def test_kept_part_of_a_dismissed_receipt_waits_after_a_restore(shop, till, line
     assert shop.net() == left
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("decision", "net"), [("book_anyway", -2), ("dismiss", 10)])
 def test_short_sale_waits_if_a_restore_overtakes_its_dismissal(shop, till, decision, net):
     backup = shop.back_up()
@@ -163,6 +165,7 @@ def test_dismissed_line_leaves_the_short_lines_booked(shop, till):
     assert shop.net() == -2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", [None, "applied", "delayed"])
 @pytest.mark.parametrize(("delivered", "net"), [(0, -3), (1, -3), (2, -3), (4, -1), (9, 4)])
 def test_dismissal_takes_back_only_its_own_short_units(shop, till, delivered, net, fault):

@@ -79,6 +79,7 @@ def test_sell_syncs_although_the_progress_before_it_was_not_synced(shop, open_ti
         assert database.execute("PRAGMA synchronous").fetchone() == (2,)
 
 
+@pytest.mark.slow
 def test_journal_has_one_process_and_survives_its_kill(path, open_till):
     program = (
         "import sys, distinv, distinv.sync\n"
@@ -139,6 +140,7 @@ def test_sell_raises_if_the_journal_was_deleted(path, open_till):
             till.sell(1, {"MUG": 1})
 
 
+@pytest.mark.slow
 def test_dropped_till_releases_its_journal(open_till):
     open_till(background=True).sell(1, {"MUG": 1})
     gc.collect()

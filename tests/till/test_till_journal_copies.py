@@ -110,6 +110,7 @@ def test_copy_of_the_one_file_has_the_receipts_and_decisions(path, open_till, pl
         assert count_open(place(path.read_bytes())) == 2
 
 
+@pytest.mark.slow
 def test_log_is_applied_only_to_its_own_file(path, open_till, place, count_open, caplog):
     states = []
     with open_till(path) as till:
@@ -167,6 +168,7 @@ def test_rollback_journal_is_applied_only_to_its_own_file(path, open_till, place
     assert count_open(place(torn, log, "-journal")) == 60
 
 
+@pytest.mark.slow
 def test_reader_only_postpones_the_checkpoint(path, open_till, place, count_open, caplog):
     with open_till(path) as till:
         with closing(sqlite3.connect(path)) as backup:

@@ -22,6 +22,7 @@ def sell(till, number, **lines):
     return reference
 
 
+@pytest.mark.slow
 def test_till_books_the_receipts_again_that_a_restore_has_lost(shop, till):
     sale = sell(till, 1, MUG=2)
     backup = shop.back_up()
@@ -59,6 +60,7 @@ def test_new_inventory_gets_only_new_and_approved_receipts(shop, till):
     assert (shop.on_hand(), shop.on_hand("NEW")) == (3, 4)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_used", [False, True])
 def test_till_notices_a_restore_after_it_has_met_a_blank_cluster(shop, till, is_used):
     backup = shop.back_up()
@@ -162,6 +164,7 @@ def test_journal_that_lacks_receipts_checks_every_number(shop, till, is_lost):
     assert (till.waiting(), shop.on_hand()) == ({}, 7)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("cluster_id", [0, 7], ids=["store", "cluster"])
 @pytest.mark.parametrize("commands", [1, 20])
 def test_receipts_wait_for_a_person_if_a_restored_inventory_has_archived_their_time(
@@ -189,6 +192,7 @@ def test_older_journal_checks_receipts_that_are_repeated_before_it_connects(shop
     assert shop.on_hand() == 7
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("cluster_id", [0, 7], ids=["store", "cluster"])
 def test_archive_is_not_taken_for_a_restore(shop, till, cluster_id):
     shop.cluster_id = cluster_id
@@ -212,6 +216,7 @@ def test_lost_journal_finds_a_repeated_short_sale(shop, till):
     assert (shop.on_hand("VASE"), shop.store.available("VASE")) == (7, 7)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_archived", [False, True])
 def test_journal_from_before_the_first_contact_does_not_book_in_a_newer_inventory(
     shop, till, is_archived
@@ -238,6 +243,7 @@ def trade_elsewhere(shop):
         shop.store.receive({"VASE": 1})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_lost", [False, True])
 @pytest.mark.parametrize("syncs", [1, 20])
 def test_repeated_receipt_is_found_deep_in_the_ledger(shop, till, monkeypatch, is_lost, syncs):

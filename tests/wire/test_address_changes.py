@@ -182,6 +182,7 @@ def test_beacons_from_alternating_addresses_do_not_move_peer() -> None:
     assert a.endpoint.stats.received_datagrams > 10
 
 
+@pytest.mark.slow
 def test_servers_sharing_two_networks_settle_on_one_network() -> None:
     """One server uses Ethernet and the other Wi-Fi. If both switched, they would swap forever."""
     network = Network(1)

@@ -177,6 +177,7 @@ def test_tests_of_a_blocked_address_back_off() -> None:
     assert a.endpoint.stats.sent_datagrams - before == 4, "after 0, 1, 3 and 7 seconds"
 
 
+@pytest.mark.slow
 def test_link_survives_the_loss_of_ipv4() -> None:
     network = DualStack()
     a, b = connected(network, IPV4)

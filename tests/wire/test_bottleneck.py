@@ -75,6 +75,7 @@ def test_link_does_not_flood_a_slow_line(outage_us: int) -> None:
     assert not a.endpoint.is_delivering(99, 0)
 
 
+@pytest.mark.slow
 def test_leftover_limit_does_not_slow_the_repairs_on_a_fast_network() -> None:
     def duration_us(limit_bytes: int) -> int:
         network = Network(1, Faults(loss_percent=10, delay_us=(200, 201)))

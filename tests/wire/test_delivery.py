@@ -60,6 +60,7 @@ def test_large_message_between_small_ones_arrives_in_order(faults: Faults, seed:
     assert b.bodies == bodies
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "faults", sweep([LOSSY, CLEAN, ROUGH], default=1), ids=["10 %", "0 %", "30 %"]
 )

@@ -88,6 +88,7 @@ def test_partition_is_not_mistaken_for_small_mtu() -> None:
     assert (largest_datagram(network, a, b), a.notices()) == (1_200, [])
 
 
+@pytest.mark.slow
 def test_packet_loss_is_not_mistaken_for_small_mtu() -> None:
     network = Network(1, ROUGH)
     a, b = pair(network)

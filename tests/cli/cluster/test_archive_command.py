@@ -15,6 +15,7 @@ from distinv.cli.options import CLUSTER_VARIABLE
 from distinv.testing.processes import ServerProcesses
 
 
+@pytest.mark.slow
 def test_local_store_is_archived_and_both_files_can_be_read(
     distinv: CommandLine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

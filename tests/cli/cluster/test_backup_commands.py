@@ -63,6 +63,7 @@ def error_message(ran: Ran) -> str:
     return message
 
 
+@pytest.mark.slow
 def test_backup_and_restore_round_trip(node: Stopped, distinv: CommandLine, tmp_path: Path) -> None:
     backup, data = tmp_path / "monday.sqlite3", ("--data", str(node.data_dir))
     made = distinv("backup", str(backup), *data)
@@ -199,6 +200,7 @@ def test_backup_commands_list_their_required_arguments(command: str, distinv: Co
     assert "--data" in ran.err
 
 
+@pytest.mark.slow
 def test_data_option_accepts_the_current_directory(
     node: Stopped, distinv: CommandLine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -211,6 +213,7 @@ def test_data_option_accepts_the_current_directory(
     assert (tmp_path / "new" / "store.sqlite3").is_file()
 
 
+@pytest.mark.slow
 def test_backup_from_a_cluster_can_be_verified(
     shop: CommandLine, distinv: CommandLine, tmp_path: Path
 ) -> None:

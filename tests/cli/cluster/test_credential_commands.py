@@ -141,6 +141,7 @@ def test_credential_passed_as_a_path_is_not_echoed(
     assert text[30:60] not in ran.err
 
 
+@pytest.mark.slow
 def test_revoke_and_undo(shop: CommandLine) -> None:
     assert shop("items", "put", "MUG", "--actor", "till-7").status == 0
     assert shop("revoke").out == "no credentials are revoked\n"

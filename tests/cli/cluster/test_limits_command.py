@@ -10,6 +10,8 @@ from support.cli.command_line import CommandLine
 
 from distinv.testing.processes import ServerProcesses
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(scope="module")
 def one_server(quick_program: tuple[str, str]) -> Iterator[ServerProcesses]:
@@ -19,7 +21,6 @@ def one_server(quick_program: tuple[str, str]) -> Iterator[ServerProcesses]:
         yield processes
 
 
-@pytest.mark.slow
 def test_limits_shows_and_changes_the_shared_limits(shop: CommandLine) -> None:
     assert {"counts_max=7", "keys_max=inf"} < set(shop("limits").out.splitlines())
     assert shop("limits", "locations_max=inf").out == "locations_max=inf\n"
@@ -33,7 +34,6 @@ def test_limits_forgets_keys_only_with_yes(shop: CommandLine) -> None:
     assert shop("limits", "keys_kept_us=90", "--yes").out == "keys_kept_us=90\n"
 
 
-@pytest.mark.slow
 def test_limits_rejects_a_per_server_limit(shop: CommandLine) -> None:
     ran = shop("limits", "page_rows=5")
     assert (ran.status, "'page_rows' is not a shared limit" in ran.err) == (2, True)

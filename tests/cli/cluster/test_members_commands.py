@@ -87,6 +87,7 @@ def test_admin_commands_reject_an_unknown_server(order: str, cluster: Cluster) -
         assert server.name in message
 
 
+@pytest.mark.slow
 def test_hand_over_transfers_leadership(cluster: Cluster) -> None:
     (leader,) = cluster.named("leader")
     done = cluster.run("hand-over")
@@ -145,6 +146,7 @@ def test_hand_over_to_a_learner_is_rejected(cluster: Cluster) -> None:
     assert one_line(ran) == f"{learner} has no vote and cannot lead: promote it first"
 
 
+@pytest.mark.slow
 def test_server_can_be_given_by_its_id(cluster: Cluster) -> None:
     (leader,) = (each for each in cluster.servers() if each["role"] == "leader")
     node = f"{leader['node']:016x}"
@@ -200,6 +202,7 @@ def test_hand_over_fails_without_another_voter(shop: CommandLine) -> None:
     assert one_line(ran).startswith("no other voter is available to take over")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("order", ["promote", "remove", "leave"])
 def test_membership_commands_require_a_server_argument(order: str, distinv: CommandLine) -> None:
     ran = distinv(order, "--cluster", "shop")

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import pytest
+
 from distinv import InventoryStore
 from distinv.cli.main import main
 
 
+@pytest.mark.slow
 def test_restore_and_recover_warn_against_repeating_them_elsewhere(tmp_path, capsys):
     backup = str(tmp_path / "shop.backup")
     with InventoryStore() as store:
@@ -16,6 +19,7 @@ def test_restore_and_recover_warn_against_repeating_them_elsewhere(tmp_path, cap
         assert "Do not restore or recover on the other machines" in capsys.readouterr().out
 
 
+@pytest.mark.slow
 def test_restore_advises_emptying_other_machines_only_under_the_same_name(tmp_path, capsys):
     def advice(file, directory, *options):
         data = str(tmp_path / directory)

@@ -17,6 +17,8 @@ import pytest
 
 from distinv.testing.ports import free_port
 
+pytestmark = pytest.mark.slow
+
 DEADLINE_S = 30
 LOG_LINE = re.compile(
     r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{3} (INFO   |WARNING|ERROR  |DEBUG  ) node: .+"
@@ -55,7 +57,6 @@ def events_until(process: subprocess.Popen[str], event: str) -> list[dict[str, A
     return events
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("number", "backend"),
     [(signal.SIGTERM, "asyncio"), (signal.SIGINT, "trio"), (signal.SIGHUP, "asyncio")],
@@ -82,7 +83,6 @@ def test_serve_shuts_down_cleanly_on_a_signal(
     assert lines[-1].endswith("node: stopping")
 
 
-@pytest.mark.slow
 def test_serve_ignores_sighup_under_nohup(tmp_path: Path) -> None:
     # Like `nohup`, rely on the child inheriting the ignored signal.
     before = signal.signal(signal.SIGHUP, signal.SIG_IGN)
@@ -114,7 +114,6 @@ def test_serve_logs_bootstrap_and_election_in_order(tmp_path: Path, quick_progra
     assert places == sorted(places)
 
 
-@pytest.mark.slow
 def test_serve_stops_when_stdin_closes(tmp_path: Path) -> None:
     with serving(tmp_path, "--until-stdin-closes", "--log-level", "error") as process:
         # This also closes the server's standard input.
@@ -122,7 +121,6 @@ def test_serve_stops_when_stdin_closes(tmp_path: Path) -> None:
     assert (process.returncode, out, log) == (0, "", "")
 
 
-@pytest.mark.slow
 def test_serve_reports_a_startup_error_in_one_line(tmp_path: Path) -> None:
     with serving(tmp_path, "--json") as first:
         events_until(first, "listening")
@@ -135,7 +133,6 @@ def test_serve_reports_a_startup_error_in_one_line(tmp_path: Path) -> None:
         assert f"is in use by a running server (pid {first.pid})" in log
 
 
-@pytest.mark.slow
 def test_serve_exits_with_status_3_on_a_runtime_failure(tmp_path: Path) -> None:
     program = (
         "import sys; from distinv.cli.main import main\n"
@@ -160,7 +157,6 @@ def test_serve_exits_with_status_3_on_a_runtime_failure(tmp_path: Path) -> None:
     assert "Traceback" not in ran.stderr
 
 
-@pytest.mark.slow
 def test_serve_fails_if_its_data_directory_is_removed(
     tmp_path: Path, quick_program: Program
 ) -> None:
@@ -177,7 +173,6 @@ def test_serve_fails_if_its_data_directory_is_removed(
     assert "Traceback" not in log
 
 
-@pytest.mark.slow
 def test_blocked_log_output_does_not_stall_the_server(
     tmp_path: Path, quick_program: Program
 ) -> None:

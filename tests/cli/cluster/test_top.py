@@ -12,6 +12,7 @@ import sys
 import pytest
 
 
+@pytest.mark.slow
 def test_top_prints_once_without_a_terminal(shop):
     shop("items", "put", "top-a", "--name", "[bold]Kettle")
     shop("items", "put", "top-b")

@@ -28,6 +28,7 @@ def on_terminal(shop, monkeypatch):
     return run
 
 
+@pytest.mark.slow
 def test_redirected_output_has_integers_and_the_amounts_are_notes(shop, flour):
     received = shop("receive", f"{flour}=25")
     assert received.out.splitlines()[-1].split()[:-1] == [flour, "main", "25", "0", "0", "25"]
@@ -41,6 +42,7 @@ def test_redirected_output_has_integers_and_the_amounts_are_notes(shop, flour):
     assert shop("receive", f"{flour}=25", "--json").err == ""
 
 
+@pytest.mark.slow
 def test_terminal_shows_amounts(shop, flour, on_terminal):
     before = shop("reorder-point", f"{flour}=50", "--json").json["seq"]
     count = shop("count", "open", "--json").json["id"]
@@ -66,6 +68,7 @@ def test_terminal_shows_amounts(shop, flour, on_terminal):
     shop("reorder-point", f"{flour}=none")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("single_items", [0, 200])
 def test_past_amounts_have_the_unit_of_their_time(
     shop, flour, on_terminal, monkeypatch, single_items

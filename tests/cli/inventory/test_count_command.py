@@ -18,6 +18,7 @@ def opened(shop: CommandLine, *arguments: str) -> str:
     return str(ran.json["id"])
 
 
+@pytest.mark.slow
 def test_count_apply_preserves_sales_made_after_counting(shop: CommandLine) -> None:
     stocked(shop, "cnt-1")
     stocked(shop, "cnt-2")
@@ -48,6 +49,7 @@ def test_count_apply_preserves_sales_made_after_counting(shop: CommandLine) -> N
     assert shop("count", "show", number, "--json").json["state"] == "applied"
 
 
+@pytest.mark.slow
 def test_count_apply_releases_reservations_only_on_request(shop: CommandLine) -> None:
     stocked(shop, "way-1")
     held = str(shop("reserve", "way-1=10", "--json").json["id"])

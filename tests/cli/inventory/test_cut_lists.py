@@ -39,6 +39,7 @@ def check_notice(run: CommandLine, *words: str) -> None:
     assert len(as_json.json[key]) == 1
 
 
+@pytest.mark.slow
 def test_every_paged_command_says_that_its_list_is_cut(shop):
     shop("locations", "put", "cut")
     for sku in "CUT-1", "CUT-2":
@@ -59,6 +60,7 @@ def test_every_paged_command_says_that_its_list_is_cut(shop):
     shop("reorder-point", "CUT-1=none", "CUT-2=none")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("entries", [100, 101])
 def test_ledger_of_a_file_says_that_it_is_cut(distinv, tmp_path, entries):
     path = str(tmp_path / "shop.db")

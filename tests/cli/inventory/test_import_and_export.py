@@ -28,6 +28,7 @@ def write(tmp_path: Path) -> Write:
     return write
 
 
+@pytest.mark.slow
 def test_importing_a_file_twice_applies_it_once(shop: CommandLine, write: Write) -> None:
     stocked(shop, "imp-1")
     file = write("came.csv", "sku,quantity", "imp-1,5")
@@ -43,6 +44,7 @@ def test_importing_a_file_twice_applies_it_once(shop: CommandLine, write: Write)
     assert shop("level", "imp-1", "--json").json["on_hand"] == 15
 
 
+@pytest.mark.slow
 def test_import_format_defaults_to_the_file_extension(shop: CommandLine, write: Write) -> None:
     stocked(shop, "imp-2")
     file = write("came.jsonl", '{"sku": "imp-2", "quantity": 5}')
@@ -70,6 +72,7 @@ def test_import_dry_run_shows_what_would_change(shop: CommandLine, write: Write)
     assert shop("level", "imp-4", "--json").json["on_hand"] == 10
 
 
+@pytest.mark.slow
 def test_import_heading_mapping_can_be_saved_and_reused(
     shop: CommandLine, write: Write, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -86,6 +89,7 @@ def test_import_heading_mapping_can_be_saved_and_reused(
     assert shop("level", "imp-7", "--json").json["on_hand"] == 21
 
 
+@pytest.mark.slow
 def test_rejected_lines_can_be_corrected_and_imported_separately(
     shop: CommandLine, write: Write, tmp_path: Path
 ) -> None:
@@ -102,6 +106,7 @@ def test_rejected_lines_can_be_corrected_and_imported_separately(
     assert shop("level", "imp-8", "--json").json["on_hand"] == 17
 
 
+@pytest.mark.slow
 def test_count_import_records_scans(shop: CommandLine, write: Write) -> None:
     stocked(shop, "4006381333931")
     count = str(shop("count", "open", "--json").json["id"])
@@ -113,6 +118,7 @@ def test_count_import_records_scans(shop: CommandLine, write: Write) -> None:
     shop("count", "discard", count)
 
 
+@pytest.mark.slow
 def test_invalid_line_stops_an_import_before_any_change(shop: CommandLine, write: Write) -> None:
     stocked(shop, "imp-3")
     file = write("came.csv", "sku,quantity", "imp-3,5", "imp-3,2.5")
@@ -175,6 +181,7 @@ def test_verify_rejects_a_directory_without_a_store(distinv: CommandLine, tmp_pa
     assert "not a server's data directory" in ran.err
 
 
+@pytest.mark.slow
 def test_undo_takes_an_import_back_and_lists_the_rest(shop: CommandLine, write: Write) -> None:
     stocked(shop, "imp-undo")
     file = write("wrong.csv", "sku,on_hand", "imp-undo,100")
@@ -191,6 +198,7 @@ def test_undo_takes_an_import_back_and_lists_the_rest(shop: CommandLine, write: 
     assert "--kind is required" in shop("import", file).err
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["receive", "set"])
 def test_undone_import_cannot_be_reversed(shop: CommandLine, write: Write, kind: str) -> None:
     stocked(shop, f"imp-twice-{kind}")

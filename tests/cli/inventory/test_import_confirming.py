@@ -97,6 +97,7 @@ def test_remember_keeps_the_encoding_and_the_decimal_mark(shop, file, unattended
         assert on_hand(shop, "сахар") == thousands * 1000
 
 
+@pytest.mark.slow
 def test_mapping_of_an_earlier_release_still_allows_new_columns(shop, file, unattended):
     (folder := file.parent / "distinv").mkdir()
     (folder / "columns.json").write_text('{"erp": {"Ding": "sku", "Zahl": "on_hand"}}')

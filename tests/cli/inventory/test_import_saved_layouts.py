@@ -66,6 +66,7 @@ def test_yes_does_not_answer_a_question(run, store, text, change):
     assert "question:" in ran.out
 
 
+@pytest.mark.slow
 def test_title_of_a_delivery_is_asked_about_once(run, store):
     text = "Delivery for north\nCode,Qty\nMUG,{}\n"
     assert run(text.format(1), "receive", "y", "y").status == 2
@@ -105,6 +106,7 @@ def book(monkeypatch):
     return book
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("headings", [("Code", "Qty"), ("sku", "quantity")])
 def test_chosen_sheet_is_remembered_and_can_be_changed(run, store, book, headings):
     run(book(headings, Plan=50, Goods=1), "receive", "a2", "y")
@@ -121,6 +123,7 @@ def test_chosen_sheet_is_remembered_after_an_unknown_column_is_added(run, store,
     assert mugs(store) == 103
 
 
+@pytest.mark.slow
 def test_sheet_with_unknown_headings_is_chosen_once(run, store, book):
     headings = ("Teil", "Zahl")
     typed = ("1=sku", "2=quantity", "y")
@@ -129,6 +132,7 @@ def test_sheet_with_unknown_headings_is_chosen_once(run, store, book):
     assert mugs(store) == 103
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("names", [("north", "south"), ("Monday", "Tuesday")])
 def test_chosen_branch_or_day_is_not_remembered(run, book, names):
     assert run(book(**dict.fromkeys(names, 1)), "receive", "a1", "y").status == 0
@@ -139,6 +143,7 @@ def test_every_role_is_explained():
     assert {role for kind in FILE_KINDS for role in kind.wanted.all} <= ROLE_MEANINGS.keys()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("typed", [("a1", "y"), ("", "y", "y")])
 def test_dialog_skips_invalid_lines_only_in_this_file(run, store, typed):
     assert run("Item code,Stock\nMUG,50\nCUP,many\n", "set", *typed).status == 1
@@ -150,6 +155,7 @@ def test_negative_stock_as_zero_is_saved_with_the_layout(run, store):
     assert (run("Item code,Stock\nMUG,-3\n", "set").status, mugs(store)) == (0, 0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("text", "typed"),
     [
@@ -169,6 +175,7 @@ def test_dialog_reads_unfamiliar_files(run, store, text, typed):
 # --- confirmed layouts --------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("text", ["Item code,Qty,Price\nMUG,20,4.50\n", "Item code,Qty\nMUG,20\n"])
 def test_changed_headings_never_bring_back_a_corrected_guess(run, store, text):
     run("Item code,Description,Qty\nMUG,Blue,10\n", "adjust", "3=subtract", "y")
@@ -177,6 +184,7 @@ def test_changed_headings_never_bring_back_a_corrected_guess(run, store, text):
     assert (run(text.replace("20", "5"), "adjust").status, mugs(store)) == (0, 65)
 
 
+@pytest.mark.slow
 def test_confirmed_role_of_an_unknown_heading_outlasts_a_new_column(run, store):
     run("Code,Qty,Rikki\nMUG,10,1\n", "receive", "3=subtract", "y")
     assert run("Code,Qty,Rikki,Price\nMUG,10,2,4.50\n", "receive").status == 0
@@ -193,6 +201,7 @@ def test_layout_without_corrections_does_not_stop_similar_files(run, store):
 # --- --remember ---------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_from_0_4", [False, True])
 def test_remembered_guesses_do_not_bind_later_files(run, store, tmp_path, is_from_0_4):
     if is_from_0_4:
@@ -245,12 +254,14 @@ def test_dry_run_also_confirms_the_second_kind_of_a_name(run, store):
     assert run("Code,Menge,Warehouse\nMUG,5,north\n", "set --remember acme").status == 2
 
 
+@pytest.mark.slow
 def test_remembered_job_survives_new_headings_in_a_new_encoding(run, store):
     run("Teil,Menge,Name\nCUP,1,Größe\n", "receive --remember acme --map Teil=sku --encoding utf-8")
     ran = run("Teil,Anzahl,Name\nMUG,5,Größe\n", "receive --remember acme", encoding="cp1252")
     assert (ran.status, mugs(store)) == (0, 105)
 
 
+@pytest.mark.slow
 def test_overruled_title_is_not_asked_about_again(run, store):
     text = "South Coast Ltd\nCode,Qty\nMUG,{}\n"
     assert run(text.format(1), "receive", "a2", "y").status == 0
@@ -263,6 +274,7 @@ def test_remembered_job_takes_a_new_decimal_mark_from_the_prices(run, store):
     assert (ran.status, mugs(store)) == (0, 2000)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("confirmed", "other"),
     [
@@ -275,6 +287,7 @@ def test_similar_file_of_another_supplier_is_not_stopped(run, store, confirmed, 
     assert (run(other, "receive").status, mugs(store)) == (0, 105)
 
 
+@pytest.mark.slow
 def test_remembered_job_keeps_accepting_days_without_a_sku(run):
     job = "orders --remember acme"
     run("Order,Teil,Qty\n1,MUG,1\n", f"{job} --map Teil=sku")
@@ -284,6 +297,7 @@ def test_remembered_job_keeps_accepting_days_without_a_sku(run):
     assert run(custom.format(3), job).status == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("typed", [(), ("y",)])
 @pytest.mark.parametrize(
     "options", ["", "--remember acme --map Qty=quantity", "--remember acme --decimal ,"]
@@ -299,6 +313,7 @@ LOYVERSE = "Handle,SKU,Name,Sold by weight,Track stock,In stock [{}]\nm,MUG,Mug,
 SQUARE = "Token,Item Name,Variation Name,SKU,Current Quantity {}\nt,Mug,Regular,MUG,{}\n"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("text", [LOYVERSE, SQUARE])
 @pytest.mark.parametrize("store_name", ["north", "North"])
 def test_confirmed_export_of_one_store_runs_unattended(run, store, text, store_name):
@@ -313,6 +328,7 @@ def test_location_chosen_for_a_plain_heading_is_not_used_unattended(run, store):
     assert (run("Code,Stock\nMUG,6\n", "set").status, mugs(store, "north")) == (2, 5)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("headings", "asks"), [("Code,Stock", False), ("sku,on_hand", True)])
 def test_new_item_scale_is_saved_with_the_layout(run, store, headings, asks):
     assert run(f"{headings}\nMUG,5\nTEA,1.5\n", "set", "a1", "y").status == 0
@@ -330,6 +346,7 @@ SECOND_QUANTITY = "sku,quantity,Zorp\nMUG,{},4\nCUP,3,3\n"
 SUBHEADING = "sku,quantity\nCUP,3\nZorp goods,\nMUG,{}\n"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("text", [SECOND_QUANTITY, SUBHEADING])
 @pytest.mark.parametrize("options", ["receive", "receive --remember acme"])
 def test_doubt_is_a_choice_until_it_is_confirmed(run, store, text, options):
@@ -359,6 +376,7 @@ def test_unattended_import_prints_a_doubt_with_its_answers_every_time(run, store
     assert f"warning: {doubt['text']}" in run(SECOND_QUANTITY.format(5), f"{options} --json").err
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("answer", ["--dry-run", "--no-guess --map 'Deliver to='"])
 @pytest.mark.parametrize(
     ("old", "new"),
@@ -393,6 +411,7 @@ def test_dry_run_with_remember_confirms_first_and_later_doubts(run):
         assert not run(text.format(6), options).json["doubts"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("headings", ["Code,Qty", "sku,quantity"])
 @pytest.mark.parametrize("options", ["adjust", "adjust --remember acme"])
 def test_correction_still_applies_after_an_unknown_column_is_added(run, store, headings, options):

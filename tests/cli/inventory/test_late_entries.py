@@ -24,6 +24,7 @@ def on_hand(shop: CommandLine, sku: str) -> int:
     return int(shop("level", sku, "--json").json["on_hand"])
 
 
+@pytest.mark.slow
 def test_late_movement_is_reported_as_already_counted(shop: CommandLine) -> None:
     stocked(shop, "late-1")
     order = str(shop("reserve", "late-1=2", "--json").json["id"])
@@ -62,6 +63,7 @@ def test_occurred_at_requires_a_time_of_day(shop: CommandLine, text: str) -> Non
     assert "is not a date with a time of day" in ran.err
 
 
+@pytest.mark.slow
 def test_superseded_line_is_marked_and_skipped(shop: CommandLine) -> None:
     stocked(shop, "twice-1")
     first, second = recorded(shop, "twice-1=12"), recorded(shop, "twice-1=13")
@@ -75,6 +77,7 @@ def test_superseded_line_is_marked_and_skipped(shop: CommandLine) -> None:
     assert on_hand(shop, "twice-1") == 13
 
 
+@pytest.mark.slow
 def test_lines_are_added_to_removed_and_listed_as_uncounted(shop: CommandLine) -> None:
     stocked(shop, "shelf-1")
     stocked(shop, "shelf-2")
@@ -91,6 +94,7 @@ def test_lines_are_added_to_removed_and_listed_as_uncounted(shop: CommandLine) -
     assert [level["sku"] for level in left.json["levels"]] == ["shelf-2"]
 
 
+@pytest.mark.slow
 def test_stocktake_below_zero_does_not_blame_reservations(shop: CommandLine) -> None:
     stocked(shop, "zero-1")
     stocked(shop, "zero-2")

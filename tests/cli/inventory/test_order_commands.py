@@ -29,6 +29,7 @@ def by_location(lines: Any, field: str = "quantity") -> dict[str, int]:
     return {line["location"]: line[field] for line in lines}
 
 
+@pytest.mark.slow
 def test_order_is_amended_shipped_in_part_and_cancelled(shop: CommandLine) -> None:
     stocked(shop, "life-1", 20)
     order = created(shop, "reserve", "life-1=4", "--commit")
@@ -54,6 +55,7 @@ def test_replayed_fulfill_ships_only_once(shop: CommandLine) -> None:
     assert shop("level", "once-1", "--json").json["on_hand"] == 8
 
 
+@pytest.mark.slow
 def test_rejected_amend_gives_advice(shop: CommandLine) -> None:
     stocked(shop, "edit-1")
     order = created(shop, "reserve", "edit-1=4")
@@ -78,6 +80,7 @@ def test_excess_quantity_error_names_every_line(shop: CommandLine, command: str)
     assert ran.err.endswith(f"`distinv reservations {order}` shows what is open.\n")
 
 
+@pytest.mark.slow
 def test_order_is_taken_from_the_listed_locations(shop: CommandLine) -> None:
     shop("items", "put", "far-1")
     for name in ("berlin", "hamburg"):
@@ -100,6 +103,7 @@ def test_order_is_taken_from_the_listed_locations(shop: CommandLine) -> None:
     assert by_location(shop("ship", "far-1=1", *both).json["levels"], "on_hand") == {"berlin": 9}
 
 
+@pytest.mark.slow
 def test_backorder_waits_for_its_goods(shop: CommandLine) -> None:
     shop("items", "put", "pre-1")
     assert "waiting" not in shop("level", "pre-1").out
@@ -121,6 +125,7 @@ def test_backorder_waits_for_its_goods(shop: CommandLine) -> None:
     ]
 
 
+@pytest.mark.slow
 def test_sale_is_returned_in_parts(shop: CommandLine) -> None:
     stocked(shop, "back-1")
     shop("locations", "put", "damaged", "--not-sellable")
@@ -140,6 +145,7 @@ def test_sale_is_returned_in_parts(shop: CommandLine) -> None:
     assert "with --location or --no-restock" in shop("reverse", delivery, "--no-restock").err
 
 
+@pytest.mark.slow
 def test_items_are_found_by_barcode(shop: CommandLine) -> None:
     shop("items", "put", "bar-1", "--barcode", "036000291452", "--barcode", "a,b")
     shop("items", "put", "bar-2", "--barcode", "0036000291452")

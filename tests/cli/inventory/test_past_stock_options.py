@@ -76,6 +76,7 @@ def test_report_of_one_day_includes_that_whole_day(shop: CommandLine, tmp_path: 
     assert row.endswith(",3,0,0,0,0,7")
 
 
+@pytest.mark.slow
 def test_export_states_its_period_and_warnings(shop: CommandLine, tmp_path: Path) -> None:
     stocked(shop, "00417")
     file = str(tmp_path / "report.csv")

@@ -21,6 +21,7 @@ def reserved(shop: CommandLine, *arguments: str) -> str:
     return str(ran.json["id"])
 
 
+@pytest.mark.slow
 def test_reservation_is_extended_committed_and_fulfilled(shop: CommandLine) -> None:
     stocked(shop, "res-1")
     held = shop("reserve", "res-1=4", "--ttl", "2h", "--reference", "cart-1", "--json").json
@@ -92,6 +93,7 @@ def test_expired_reservation_error_gives_advice(shop: CommandLine) -> None:
     )
 
 
+@pytest.mark.slow
 def test_reservations_can_be_filtered(shop: CommandLine) -> None:
     stocked(shop, "find-1")
     first = reserved(shop, "find-1=1", "--reference", "web-1")

@@ -23,6 +23,7 @@ def assert_shows_shortfall(ran, units):
     assert WORDS in ran.err
 
 
+@pytest.mark.slow
 def test_shortfall_column_appears_only_while_a_level_is_short(shop, sku):
     assert shop("ship", f"{sku}=7").status != 0
     assert_shows_shortfall(shop("ship", f"{sku}=7", "--happened"), 5)
@@ -45,6 +46,7 @@ def test_fulfill_and_reverse_take_happened(shop, sku):
     assert "unrecognized arguments" in shop("adjust", f"{sku}=-1", "--happened").err
 
 
+@pytest.mark.slow
 def test_watch_ledger_and_stocktake_explain_a_shortfall(shop, sku):
     seq = shop("ship", f"{sku}=7", "--happened", "--json").json["seq"]
     assert f"5 {WORDS}" in shop("watch", "--after", str(seq - 1), "--limit", "1").out

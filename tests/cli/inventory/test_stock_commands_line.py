@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from distinv.testing.processes import ServerProcesses
 
 
+@pytest.mark.slow
 def test_items_are_put_shown_listed_and_deleted(shop: CommandLine) -> None:
     put = shop("items", "put", "i-1", "--name", "Lantern", "--unit", "kg", "--scale", "3", "--json")
     assert put.status == 0
@@ -43,6 +44,7 @@ def test_items_are_put_shown_listed_and_deleted(shop: CommandLine) -> None:
     assert gone.err == "distinv: There is no item 'i-1'.\n"
 
 
+@pytest.mark.slow
 def test_levels_listing_respects_limit_and_filters(shop: CommandLine) -> None:
     for number in range(5):
         stocked(shop, f"page-{number}")
@@ -55,6 +57,7 @@ def test_levels_listing_respects_limit_and_filters(shop: CommandLine) -> None:
     assert low == []
 
 
+@pytest.mark.slow
 def test_stock_movements_show_up_in_levels(shop: CommandLine) -> None:
     stocked(shop, "m-1")
     shipped = shop("ship", "m-1=4", "--reference", "536365", "--reason", "sold", "--json")
@@ -93,6 +96,7 @@ def test_rejected_ship_lists_every_shortage(shop: CommandLine) -> None:
     assert rejected.err.count("\n") == 1
 
 
+@pytest.mark.slow
 def test_idempotency_key_takes_effect_once(shop: CommandLine) -> None:
     stocked(shop, "k-1")
     first = shop("ship", "k-1=1", "--idempotency-key", "order-77", "--json").json
@@ -125,6 +129,7 @@ def test_reverse_undoes_a_command_only_once(shop: CommandLine) -> None:
     assert shop("reverse", "1000000").status == 1
 
 
+@pytest.mark.slow
 def test_ledger_shows_actor_and_movement(shop: CommandLine) -> None:
     stocked(shop, "l-1")
     shop("ship", "l-1=3", "--reference", "inv-1", "--actor", "till-7", "--note", "in a hurry")
@@ -139,6 +144,7 @@ def test_ledger_shows_actor_and_movement(shop: CommandLine) -> None:
     assert "inv-1" in shop("ledger", "--sku", "l-1").out
 
 
+@pytest.mark.slow
 def test_digest_and_status_report_the_same_digest(shop: CommandLine) -> None:
     stocked(shop, "d-1")
     digest = shop("digest", "--json").json
@@ -245,6 +251,7 @@ def test_unreachable_cluster_exits_with_status_3(distinv: CommandLine) -> None:
         )
 
 
+@pytest.mark.slow
 def test_cluster_name_can_come_from_the_environment(
     distinv: CommandLine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -277,6 +284,7 @@ def test_parse_line_requires_a_whole_number(text: str) -> None:
         parse_line("a")
 
 
+@pytest.mark.slow
 def test_reopening_a_location_warns_unless_sellable_is_given(shop: CommandLine) -> None:
     for flags, sellable, warns in (
         (["--if-missing"], True, False),

@@ -11,6 +11,7 @@ if TYPE_CHECKING:
     from support.cli.command_line import CommandLine
 
 
+@pytest.mark.slow
 def test_low_stock_lists_items_at_their_reorder_point(shop: CommandLine) -> None:
     stocked(shop, "low-1")
     stocked(shop, "low-2")

@@ -63,6 +63,7 @@ def now(shop: CommandLine) -> str:
     return str(shop("digest", "--json").json["seq"])
 
 
+@pytest.mark.slow
 def test_watch_prints_a_row_per_changed_level(shop: CommandLine) -> None:
     begin = now(shop)
     stocked(shop, "w-1")
@@ -95,6 +96,7 @@ def test_watch_widens_columns_as_needed(shop: CommandLine) -> None:
     assert received.index("main") == shipped.index("main")
 
 
+@pytest.mark.slow
 def test_watch_resumes_after_a_token(shop: CommandLine) -> None:
     begin = now(shop)
     stocked(shop, "t-2")
@@ -105,6 +107,7 @@ def test_watch_resumes_after_a_token(shop: CommandLine) -> None:
     assert shop("watch", "--after", put["token"], "--limit", "1", "--json").json == received
 
 
+@pytest.mark.slow
 def test_watch_filters_by_kind_and_prefix(shop: CommandLine) -> None:
     begin = now(shop)
     stocked(shop, "only-1")
@@ -187,6 +190,7 @@ def test_watch_exits_when_its_reader_closes_the_pipe(watching: Watching, backend
     assert process.wait() == 128 + signal.SIGPIPE
 
 
+@pytest.mark.slow
 def test_watch_prints_a_row_for_each_order_in_one_command(
     shop: CommandLine, one_server: ServerProcesses
 ) -> None:

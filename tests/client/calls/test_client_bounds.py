@@ -41,6 +41,7 @@ def test_too_many_pending_calls_raise_overloaded() -> None:
         world.client.outcome_of(1, 1, world.now + SECOND)
 
 
+@pytest.mark.slow
 def test_deadlines_of_finished_calls_do_not_pile_up() -> None:
     world = World()
     world.servers[0].intercept = swallow

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from attrs import evolve
 from support.client.client_script import numbers, own_outcome, swallow
 from support.client.client_world import VOID, FakeServer, World
@@ -123,6 +124,7 @@ def test_client_keeps_retrying_until_the_default_deadline() -> None:
     assert world.now - began == world.timing.client_deadline_us
 
 
+@pytest.mark.slow
 def test_redirects_to_slow_leader_do_not_exhaust_attempts() -> None:
     """The client tries a follower after each timeout. Its redirect must not reset the timeout."""
     world = World(3)

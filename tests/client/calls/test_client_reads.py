@@ -105,6 +105,7 @@ def test_slow_read_does_not_increase_timeout_of_other_reads() -> None:
     assert world.now - began < world.timing.client_read_us + 200 * MILLISECOND
 
 
+@pytest.mark.slow
 def test_timeout_of_slow_read_doubles_with_each_attempt() -> None:
     world = World()
     world.answer(world.query(b"0"))

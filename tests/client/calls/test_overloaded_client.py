@@ -55,6 +55,7 @@ async def test_watch_waits_while_client_is_overloaded() -> None:
         assert isinstance(await anext(changes), Progress)
 
 
+@pytest.mark.slow
 async def test_immediate_retries_let_other_calls_complete() -> None:
     shop = GatedNetwork()
     async with shop.server(), _small_client(shop) as inventory:

@@ -83,6 +83,7 @@ def test_search_for_the_hint_is_bounded(store):
     assert str(refusal(store.ship, {"B": 9})) == PLAIN + HINT
 
 
+@pytest.mark.slow
 @pytest.mark.anyio
 @pytest.mark.parametrize(
     ("may", "locations", "hint"), [("till", [], HINT), ("till", ["main"], ""), ("sell", [], "")]
@@ -100,6 +101,7 @@ async def test_hint_needs_an_unrestricted_reader(may, locations, hint):
         await cluster.converged()
 
 
+@pytest.mark.slow
 @pytest.mark.anyio
 async def test_only_a_few_shortages_of_a_batch_get_a_hint():
     messages = []

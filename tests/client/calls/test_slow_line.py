@@ -73,6 +73,7 @@ def time_to_leave(world: World) -> int:
     return world.now - began
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("stall_us", [0, 600 * MILLISECOND])
 @pytest.mark.parametrize("kind", ["read", "long poll", "poll"])
 def test_response_that_is_arriving_is_not_requested_again(kind: str, stall_us: int) -> None:
@@ -93,6 +94,7 @@ def test_response_that_is_arriving_is_not_requested_again(kind: str, stall_us: i
     assert world.count(Query) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("stall_at_ms", [200, 2_000, 8_000], ids=["start", "request", "reply"])
 def test_large_command_is_sent_once(stall_at_ms: int) -> None:
     world = SlowWorld()
@@ -104,6 +106,7 @@ def test_large_command_is_sent_once(stall_at_ms: int) -> None:
     assert world.client.counters()["command_retries"] == retries
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("reads", "size"), [(1, b"300000"), (60, b"5000")])
 def test_calls_that_queue_behind_responses_are_sent_once(reads: int, size: bytes) -> None:
     world = SlowWorld()

@@ -11,6 +11,7 @@ from distinv.testing import MemoryCluster
 from distinv.wire.keyring import make_credential
 
 
+@pytest.mark.slow
 @pytest.mark.anyio
 async def test_denied_commands_do_not_affect_concurrent_commands():
     key = new_key()

@@ -42,6 +42,7 @@ def test_existing_file_wins_over_key_content(tmp_path, monkeypatch):
     assert InventoryClient("shop", key=HEX)._key == b"k" * 32
 
 
+@pytest.mark.slow
 @pytest.mark.anyio
 async def test_key_rotation_accepts_key_content():
     new = "ab" * 32 + "\n"

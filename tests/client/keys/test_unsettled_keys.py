@@ -77,6 +77,7 @@ async def lose(cluster: MemoryCluster, till: InventoryClient, units: int = 1) ->
     cluster.heal()
 
 
+@pytest.mark.slow
 @both_loops
 async def test_outcome_stays_unknown_until_a_retry_returns_a_receipt() -> None:
     async with stocked(3) as (cluster, till):
@@ -97,6 +98,7 @@ async def test_outcome_stays_unknown_until_a_retry_returns_a_receipt() -> None:
         assert not attempts._TABLE.keys
 
 
+@pytest.mark.slow
 async def test_outcome_stays_unknown_in_a_new_client_but_only_for_the_same_key() -> None:
     async with stocked() as (cluster, _):
         async with cluster.client(timeout=1) as first:
@@ -108,12 +110,14 @@ async def test_outcome_stays_unknown_in_a_new_client_but_only_for_the_same_key()
         assert isinstance(await failure(other), NoServer)
 
 
+@pytest.mark.slow
 async def test_repeated_failures_raise_unavailable_if_nothing_was_sent() -> None:
     async with stocked() as (cluster, _):
         assert [type(await failure(cluster)) for _ in range(2)] == [NoServer, NoServer]
     assert not attempts._TABLE.keys
 
 
+@pytest.mark.slow
 async def test_receipt_from_another_cluster_leaves_the_outcome_unknown() -> None:
     async with stocked() as (cluster, till), stocked() as (_, staging):
         await lose(cluster, till)
@@ -121,6 +125,7 @@ async def test_receipt_from_another_cluster_leaves_the_outcome_unknown() -> None
         assert isinstance(await failure(cluster), OutcomeUnknown)
 
 
+@pytest.mark.slow
 @both_loops
 async def test_cancelled_call_has_an_unknown_outcome() -> None:
     async with stocked() as (cluster, till):
@@ -131,6 +136,7 @@ async def test_cancelled_call_has_an_unknown_outcome() -> None:
         assert isinstance(await failure(cluster), OutcomeUnknown)
 
 
+@pytest.mark.slow
 @both_loops
 async def test_outcome_is_unknown_while_a_call_with_the_same_key_is_in_flight() -> None:
     async with stocked() as (cluster, _), anyio.create_task_group() as group:
@@ -142,6 +148,7 @@ async def test_outcome_is_unknown_while_a_call_with_the_same_key_is_in_flight() 
             assert (await patient.level("MUG")).on_hand == 9
 
 
+@pytest.mark.slow
 @both_loops
 async def test_outcome_stays_unknown_if_the_result_is_never_awaited() -> None:
     async with stocked() as (cluster, till):
@@ -152,6 +159,7 @@ async def test_outcome_stays_unknown_if_the_result_is_never_awaited() -> None:
         assert isinstance(await failure(cluster), NoServer)
 
 
+@pytest.mark.slow
 async def test_outcome_is_final_after_a_rejection_but_not_if_resolve_returns_none() -> None:
     async with stocked() as (cluster, till):
         await lose(cluster, till, 11)
@@ -179,6 +187,7 @@ class Delay:
         await anyio.sleep(1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("answer", ["none", "rejection"])
 async def test_delayed_attempt_is_not_applied_once_reported_as_not_applied(answer: str) -> None:
     async with stocked() as (cluster, till), cluster.client() as other:
@@ -195,6 +204,7 @@ async def test_delayed_attempt_is_not_applied_once_reported_as_not_applied(answe
         assert (await other.level("MUG")).on_hand == 11
 
 
+@pytest.mark.slow
 @both_loops
 async def test_concurrent_calls_with_one_key_all_get_the_rejection() -> None:
     async def rejected(client: InventoryClient) -> None:
@@ -218,6 +228,7 @@ async def test_outcome_is_unknown_while_another_client_is_sending_the_same_key()
         assert (await backend_of(till).end(begun)).idempotency_key == KEY
 
 
+@pytest.mark.slow
 @both_loops
 async def test_rejection_is_reported_only_after_other_attempts_can_no_longer_apply() -> None:
     async with stocked() as (cluster, till), cluster.client() as other:
@@ -232,6 +243,7 @@ async def test_rejection_is_reported_only_after_other_attempts_can_no_longer_app
         assert await other.available("MUG") == 11
 
 
+@pytest.mark.slow
 @both_loops
 async def test_resolve_does_not_return_none_while_a_call_is_in_flight() -> None:
     async with stocked() as (cluster, till), cluster.client() as other:
@@ -241,6 +253,7 @@ async def test_resolve_does_not_return_none_while_a_call_is_in_flight() -> None:
             await other.resolve(KEY)
 
 
+@pytest.mark.slow
 async def test_resolving_a_generated_key_raises_outcome_unknown_in_an_outage() -> None:
     async with stocked() as (cluster, till), cluster.client(timeout=3) as other:
         cluster.cut(*cluster.servers)

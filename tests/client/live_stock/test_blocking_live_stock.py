@@ -66,6 +66,7 @@ def waits(monkeypatch):
     return timeouts
 
 
+@pytest.mark.slow
 def test_blocking_reads_wait_only_for_the_first_load(waits):
     with MemoryCluster(1).blocking_client() as client, ThreadPoolExecutor(len(READS)) as threads:
         client.put_item("MUG")
@@ -97,6 +98,7 @@ def test_blocking_read_without_a_server_raises_after_one_client_timeout(waits):
                 stock.wait(timeout=0)
 
 
+@pytest.mark.slow
 @pytest.mark.anyio
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])
 async def test_forked_worker_waits_for_its_own_copy_of_the_stock(quick_program):
@@ -107,6 +109,7 @@ async def test_forked_worker_waits_for_its_own_copy_of_the_stock(quick_program):
     assert done.stdout.split() == [b"1", b"2"], done.stderr
 
 
+@pytest.mark.slow
 def test_descendants_serve_the_inherited_copy_until_they_have_their_own(monkeypatch):
     def fork(process):
         client._backend.connections[process] = client._backend.connection()
@@ -163,6 +166,7 @@ def test_live_stock_names_the_right_class_for_a_wrong_client():
                 kind(client).available("MUG")
 
 
+@pytest.mark.slow
 def test_live_stock_and_server_agree_on_available_in_random_histories():
     def answer(source, options):
         try:

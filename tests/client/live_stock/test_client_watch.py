@@ -41,6 +41,7 @@ async def watch_until(inventory: InventoryClient, last: int, after: int | str) -
     return seen
 
 
+@pytest.mark.slow
 async def test_watch_misses_nothing_when_leaders_crash() -> None:
     async with MemoryCluster() as cluster, cluster.client() as till, cluster.client() as screen:
         await till.put_item("A")
@@ -61,6 +62,7 @@ async def test_watch_misses_nothing_when_leaders_crash() -> None:
         assert [change.lines[0].on_hand for change in seen] == list(reversed(range(SALES)))
 
 
+@pytest.mark.slow
 async def test_watch_resumes_from_token_on_any_server() -> None:
     async with MemoryCluster() as cluster, cluster.client() as till:
         await till.put_item("A")
@@ -75,6 +77,7 @@ async def test_watch_resumes_from_token_on_any_server() -> None:
             assert list(watch.read(ask.value(machine.query(ask.encode())))) == whole[5:]
 
 
+@pytest.mark.slow
 async def test_watch_reports_expiry_in_idle_cluster() -> None:
     async with MemoryCluster() as cluster, cluster.client() as till:
         await till.put_item("A")
@@ -90,6 +93,7 @@ async def test_watch_reports_expiry_in_idle_cluster() -> None:
         await cluster.converged()
 
 
+@pytest.mark.slow
 async def test_watch_yields_progress_when_nothing_changes() -> None:
     async with MemoryCluster(1) as cluster, cluster.client() as till:
         await till.put_item("A")
@@ -115,6 +119,7 @@ async def test_watch_fails_when_its_client_is_closed() -> None:
             await anext(changes)
 
 
+@pytest.mark.slow
 async def test_concurrent_watchers_see_the_same_changes() -> None:
     async with MemoryCluster(1) as cluster, cluster.client() as till:
         await till.put_item("A")

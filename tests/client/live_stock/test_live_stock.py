@@ -93,6 +93,7 @@ async def test_live_stock_matches_servers_under_random_commands(seed, monkeypatc
                 assert stock.copy.scanned("2") == [i.sku for i in items if i.attributes["ean"] == 2]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("lost", sweep([2, 3], default=1))
 async def test_live_stock_starts_before_servers_and_survives_outage(lost):
     async with MemoryCluster() as shop, shop.client() as client:
@@ -119,6 +120,7 @@ async def test_live_stock_starts_before_servers_and_survives_outage(lost):
                 stock.level("MUG", "roof")
 
 
+@pytest.mark.slow
 async def test_live_stock_reloads_when_too_far_behind():
     config = evolve(quick(), limits=evolve(quick().limits, watch_commands=4))
     async with (
@@ -136,6 +138,7 @@ async def test_live_stock_reloads_when_too_far_behind():
         assert len(stock.copy.items) == 50
 
 
+@pytest.mark.slow
 async def test_live_stock_raises_while_credential_is_revoked():
     key = new_key()
     credential = make_credential(key, make_claims("page", "read"))
@@ -179,6 +182,7 @@ async def test_live_stock_wait_fails_when_client_is_closed():
             await stock.wait(1)
 
 
+@pytest.mark.slow
 async def test_available_at_one_location():
     async with MemoryCluster(1) as shop, shop.client() as client, LiveStock(client) as stock:
         await client.put_item("A")
@@ -193,6 +197,7 @@ async def test_available_at_one_location():
             stock.available("A", location="nowhere")
 
 
+@pytest.mark.slow
 async def test_live_stock_loads_reorder_points_and_follows_the_stock_at_a_location(monkeypatch):
     monkeypatch.setattr(live, "RECENT_ROWS", 0)
     async with MemoryCluster(1) as cluster, cluster.client() as client:

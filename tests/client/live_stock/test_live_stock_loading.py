@@ -18,7 +18,7 @@ from distinv.server.clients.reads import ClientReads
 from distinv.testing import MemoryCluster, jumping_clock
 from distinv.wire.keyring import make_credential
 
-pytestmark = pytest.mark.anyio
+pytestmark = [pytest.mark.anyio, pytest.mark.slow]
 
 SKUS = [f"sku-{number:02}" for number in range(20)]
 

@@ -11,6 +11,7 @@ from distinv.testing import MemoryCluster
 pytestmark = pytest.mark.anyio
 
 
+@pytest.mark.slow
 async def test_one_task_opens_and_another_closes():
     async with MemoryCluster(1) as cluster, cluster.client() as client:
         stock = LiveStock(client)

@@ -18,6 +18,7 @@ def anyio_backend():
     return jumping_clock("asyncio")
 
 
+@pytest.mark.slow
 async def test_catch_up_shows_sales_rejections_and_expiries():
     async with MemoryCluster() as shop, shop.client(timeout=1) as till, LiveStock(till) as stock:
         await stock.catch_up()
@@ -46,6 +47,7 @@ def test_blocking_catch_up_shows_a_delivery():
             assert stock.available("MUG") == total
 
 
+@pytest.mark.slow
 async def test_catch_up_shows_an_order_across_partitions():
     async with (
         MemoryCluster(1, name="a") as first,
@@ -63,6 +65,7 @@ async def test_catch_up_shows_an_order_across_partitions():
             assert {level.on_hand for level in stock.iter_levels()} == {2}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("timeout", [1, 12])
 @pytest.mark.parametrize("method", ["wait", "catch_up"])
 async def test_wait_in_an_outage_lasts_for_the_timeout_of_the_client(method, timeout):

@@ -50,6 +50,7 @@ def flood(world: World, naming: Naming, per_turn: int) -> Iterator[None]:
         yield
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("per_turn", sweep([BEACONS_PER_DATAGRAM, 1], default=1))
 @pytest.mark.parametrize("naming", [known_servers, few_strangers, only_strangers, one_address])
 def test_flood_of_leader_hints_is_not_amplified(naming: Naming, per_turn: int) -> None:

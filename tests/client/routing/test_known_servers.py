@@ -27,6 +27,7 @@ def named(inventory: InventoryClient) -> dict[str, KnownServer]:
     return {each.name: each for each in inventory.servers}
 
 
+@pytest.mark.slow
 async def test_server_list_reflects_crash_and_restart() -> None:
     async with MemoryCluster() as cluster, cluster.client() as inventory:
         await inventory.put_item("a")

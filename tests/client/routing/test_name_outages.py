@@ -106,6 +106,7 @@ async def test_malformed_address_is_still_refused(names, address):
         await InventoryClient("shop", servers=[address]).open()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", ["status", "ship MUG=1", "ship MUG=1 --partitions 2"])
 def test_one_shot_command_reports_a_usage_error(names, command, capsys):
     assert main([*command.split(), "--cluster", "shop", "--servers", HOST, "--timeout", "0.1"]) == 2

@@ -38,6 +38,7 @@ def test_servers_variable_is_only_the_default_in_python(settings, expected):
         assert client._servers == expected
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", ["doctor", "web", "serve --data unused"])
 def test_servers_variable_is_only_the_default_of_a_command(command):
     parser = make_parser()

@@ -123,6 +123,7 @@ def test_link_resets_are_still_counted_after_ctrl_c(
     assert client.counters()["resets"] > before["resets"]
 
 
+@pytest.mark.slow
 def test_timeout_from_signal_handler_is_not_taken_for_a_network_error(
     client: sync.InventoryClient,
 ) -> None:
@@ -154,6 +155,7 @@ def test_signal_handler_can_call_the_client_that_it_interrupts(
     assert client.available("MUG") == STOCK - sold
 
 
+@pytest.mark.slow
 def test_closing_during_a_sent_command_leaves_its_outcome_unknown(
     client: sync.InventoryClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -192,6 +194,7 @@ def test_threads_that_share_a_client_get_their_own_results(client: sync.Inventor
             assert seen == [thread * each for each in range(1, 21)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_partitioned", [False, True])
 def test_dropped_client_warns_and_ends_its_thread(server: Address, is_partitioned: bool) -> None:
     before = set(threading.enumerate())
@@ -209,6 +212,7 @@ def test_dropped_client_warns_and_ends_its_thread(server: Address, is_partitione
     assert not thread.is_alive()
 
 
+@pytest.mark.slow
 def test_finalizer_on_the_loops_thread_cannot_borrow_the_session(
     client: sync.InventoryClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -161,6 +161,7 @@ loop.stop()
 """
 
 
+@pytest.mark.slow
 def test_gevent_hub_is_destroyed_before_the_end_is_reported():
     """Otherwise the process could exit in the middle of a greenlet switch, and crash."""
     command = [sys.executable, "-c", _STOP_UNDER_GEVENT]
@@ -213,6 +214,7 @@ print("destroyed")
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("resolver", ["default", "wrapped", "custom"])
 def test_stop_under_gevent_does_not_wait_for_a_name_server(resolver):
     command = [sys.executable, "-c", _STOP_DURING_A_LOOKUP, resolver]
@@ -248,6 +250,7 @@ print(len(pooled), "pooled,", sum(hub.gr_frame is not None for hub in hubs), "su
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("resolver", "pooled"), [("default", 0), ("custom", 3), ("ares", 0), ("wrapped", 3)]
 )
@@ -282,6 +285,7 @@ print("127.0.0.1" in found)
 """
 
 
+@pytest.mark.slow
 def test_lookup_under_gevent_does_not_abort_the_process_when_descriptors_run_out():
     command = [sys.executable, "-c", _LOOK_UP_WITH_FEW_DESCRIPTORS]
     assert subprocess.check_output(command, text=True, timeout=120) == "True\n"
@@ -308,6 +312,7 @@ loop.stop()
 """
 
 
+@pytest.mark.slow
 def test_run_blocking_lets_other_calls_run_if_gevent_leaves_threads_unpatched():
     command = [sys.executable, "-c", _FILE_WORK_UNDER_GEVENT]
     assert subprocess.check_output(command, text=True, timeout=120) == "True\n"

@@ -89,6 +89,7 @@ async def _elsewhere(call: Callable[[], Awaitable[Any]], backend: str) -> Any:
     return await anyio.to_thread.run_sync(partial(anyio.run, work, backend=backend))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("other", ["asyncio", "trio"])
 async def test_every_method_rejects_wrong_event_loop_before_sending(other: str) -> None:
     shop = GatedNetwork()
@@ -103,6 +104,7 @@ async def test_every_method_rejects_wrong_event_loop_before_sending(other: str) 
         assert (await inventory.ship({"a": 1})).seq == before + 1
 
 
+@pytest.mark.slow
 async def test_import_file_rejects_wrong_event_loop(tmp_path: Path) -> None:
     (tmp_path / "delivery.csv").write_text("sku,quantity\na,5\n")
     shop = GatedNetwork()
@@ -115,6 +117,7 @@ async def test_import_file_rejects_wrong_event_loop(tmp_path: Path) -> None:
         assert (await inventory.level("a")).on_hand == 0
 
 
+@pytest.mark.slow
 async def test_servers_and_warnings_can_be_read_from_any_thread() -> None:
     shop = GatedNetwork()
     async with shop.server(), shop.client() as inventory:

@@ -391,6 +391,7 @@ def test_pull_without_progress_times_out() -> None:
     assert not cluster[1].campaigns
 
 
+@pytest.mark.slow
 def test_no_other_server_campaigns_during_a_pull() -> None:
     """The candidate must send heartbeats while its pull makes progress, not only when the pull
     stalls.

@@ -218,6 +218,7 @@ def test_plugin_that_is_always_due_does_not_prevent_failover() -> None:
     assert cluster.run(5_000, lambda: cluster.leader is not None)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", HOSTILE)
 @pytest.mark.parametrize(("latency_ms", "sync_ms"), [(0, 0), (20, 50), (20, 200)])
 def test_hostile_plugin_does_not_prevent_elections_on_a_slow_network(

@@ -190,6 +190,7 @@ def test_transfer_in_progress_keeps_its_target() -> None:
     assert {to for _, to, message in cluster.sent if isinstance(message, TransferRequest)} == {C}
 
 
+@pytest.mark.slow
 def test_preempt_transfers_leadership_to_a_higher_id() -> None:
     cluster = CoreCluster(preempt=True)
     leader = cluster.elect(1)

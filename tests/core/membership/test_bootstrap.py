@@ -83,6 +83,7 @@ def test_bootstrap_waits_for_the_expected_servers() -> None:
     assert len(clusters(cluster)) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kept", [0, 1])
 @pytest.mark.parametrize("victim", sweep([1, 2, 3], default=1))
 def test_crash_at_any_point_of_bootstrap_leaves_one_cluster(victim: int, kept: int) -> None:

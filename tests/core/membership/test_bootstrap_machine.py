@@ -166,6 +166,7 @@ class BootstrapHarness:
                 self.do(target, there.on_offer(NodeId(source), offered, self.now))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [1, 2, 3, 4, 5])
 def test_exactly_one_cluster_is_eventually_bootstrapped(count: int) -> None:
     for seed in range(10):

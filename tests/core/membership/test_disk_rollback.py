@@ -160,6 +160,7 @@ def test_voter_is_replaced_only_after_a_majority_has_the_last_write() -> None:
     assert cluster.run(500, lambda: cluster.numbers() == [1, 2])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("knows", [2, 4])
 def test_write_survives_a_leader_crash_while_a_voter_is_being_replaced(knows: int) -> None:
     """Only one of the other servers has seen the swap.
@@ -182,6 +183,7 @@ def test_write_survives_a_leader_crash_while_a_voter_is_being_replaced(knows: in
     assert cluster.run(35_000, lambda: cluster.leader and cluster.leader.node.voters == (1, 2, 4))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("apart_ms", [0, 300, 2_000])
 def test_cluster_keeps_a_quorum_if_two_of_three_disks_are_rolled_back(apart_ms: int) -> None:
     """Both disks had reported a sync too early when the power failed.

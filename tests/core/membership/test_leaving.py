@@ -70,6 +70,7 @@ def test_servers_leaving_together_do_not_pass_leadership_around(
     assert cluster.run(20_000, done)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("at_ms", sweep([3_000, 3_200, 3_600, 3_800], default=1))
 def test_learner_whose_disk_just_stalled_is_not_promoted(at_ms: int) -> None:
     cluster = CoreCluster(1, learners=2)
@@ -83,6 +84,7 @@ def test_learner_whose_disk_just_stalled_is_not_promoted(at_ms: int) -> None:
     assert cluster.leader is leader
 
 
+@pytest.mark.slow
 def test_learner_with_a_dead_disk_is_not_promoted_in_an_idle_cluster() -> None:
     cluster = CoreCluster(1, learners=2)
     leader = cluster.settle()
@@ -193,6 +195,7 @@ def test_two_leaving_servers_do_not_transfer_leadership_to_each_other(apart_ms: 
     assert cluster.leader.node.promised.term < 5
 
 
+@pytest.mark.slow
 def test_leadership_is_not_transferred_to_a_server_being_removed() -> None:
     """That server would lead without a vote. If it crashed instead, the leader would fail after
     dropping it.
@@ -216,6 +219,7 @@ def test_leadership_is_not_transferred_to_a_server_being_removed() -> None:
     assert cluster.leader is not cluster[5]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("sync_ms", sweep([100, 300, 0, 30, 200], default=2))
 def test_preferred_leader_can_leave_with_slow_disks(sync_ms: int) -> None:
     """Its leave request can reach the successor before that serves. It must not regain leadership
@@ -237,6 +241,7 @@ def test_preferred_leader_can_leave_with_slow_disks(sync_ms: int) -> None:
 # --- restarts after the old voters have left ------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_promoted_learner_can_restart_after_the_old_voter_has_left() -> None:
     """The log itself must prove that the change is committed, or the server would wait for the old
     voter forever.
@@ -252,6 +257,7 @@ def test_promoted_learner_can_restart_after_the_old_voter_has_left() -> None:
     assert cluster.run(20_000, lambda: cluster.leader is cluster[2])
 
 
+@pytest.mark.slow
 def test_new_voters_survive_a_power_cut_after_the_old_voters_leave() -> None:
     cluster = running_cluster(3, 3, Timing())
     cluster.run(3_000)
@@ -286,6 +292,7 @@ def test_already_removed_server_is_allowed_to_stop_when_it_leaves() -> None:
     assert cluster.run(10_000, lambda: may_stop(cluster, 5))
 
 
+@pytest.mark.slow
 def test_leader_without_a_vote_can_still_leave() -> None:
     """Its request must not be rejected as coming from an unknown server."""
     cluster = running_cluster(1, 1, Timing())
@@ -349,6 +356,7 @@ def test_preempt_skips_the_highest_id_if_its_clock_is_wrong() -> None:
     assert terms(cluster) < 6
 
 
+@pytest.mark.slow
 def test_transfer_to_the_last_remaining_server_allows_for_a_slow_disk() -> None:
     """A timeout based only on the leader's fast disk would always be too short."""
     cluster = running_cluster(3, 0, Timing())

@@ -110,6 +110,7 @@ def test_nominee_with_a_stale_log_pulls_or_forfeits(
     assert cluster.numbers() == [*range(missing)]
 
 
+@pytest.mark.slow
 def test_largest_promise_fits_in_one_datagram() -> None:
     """A promise carries positions and not entries, so its size does not depend on the log.
 

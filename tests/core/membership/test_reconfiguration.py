@@ -17,6 +17,7 @@ from distinv.wire.messages import JOIN_ONLY, Append, AppendAck, Heartbeat, Heart
 # --- joining ----------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("learners", "voters"), [(1, 1), (2, 3), (3, 3), (4, 5), (6, 5)])
 def test_learners_that_keep_up_are_promoted(learners: int, voters: int) -> None:
     cluster = CoreCluster(1, learners=learners, timing=QUICK)
@@ -46,6 +47,7 @@ def test_promoted_voter_counts_towards_the_quorum() -> None:
     )
 
 
+@pytest.mark.slow
 def test_lagging_learner_is_not_promoted() -> None:
     cluster = CoreCluster(1, learners=2, timing=QUICK)
     cluster[3].stalled = True
@@ -60,6 +62,7 @@ def test_lagging_learner_is_not_promoted() -> None:
 # --- absent servers ---------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_long_absent_voter_is_replaced() -> None:
     cluster = CoreCluster(3, learners=1, timing=QUICK)
     cluster.elect(1)
@@ -92,6 +95,7 @@ def test_eviction_does_not_shrink_the_voter_set_below_three() -> None:
     assert cluster.leader is cluster[1]
 
 
+@pytest.mark.slow
 def test_leader_does_not_change_the_voters_while_it_receives_no_messages() -> None:
     """The leader could otherwise append a set with no available majority.
 
@@ -127,6 +131,7 @@ def test_server_that_has_just_crashed_is_not_promoted(late_ms: int) -> None:
     assert cluster.leader is cluster[1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("first", ["datagrams", "timer"])
 def test_leader_does_not_promote_learners_based_on_acks_from_before_a_pause(first: str) -> None:
     """The acknowledgements waited in the leader's socket while their senders crashed."""
@@ -250,6 +255,7 @@ def test_leader_transfers_leadership_before_it_is_removed() -> None:
     assert 1 not in voters_of(leader)
 
 
+@pytest.mark.slow
 def test_removed_server_is_not_promoted_automatically() -> None:
     cluster = CoreCluster(3, learners=1, timing=QUICK)
     cluster.elect(1)
@@ -279,6 +285,7 @@ def removed(cluster: CoreCluster, id: int) -> None:
     leader.start()
 
 
+@pytest.mark.slow
 def test_removed_server_is_not_promoted_by_a_later_leader() -> None:
     cluster = CoreCluster(5, timing=QUICK)
     cluster.elect(1)
@@ -291,6 +298,7 @@ def test_removed_server_is_not_promoted_by_a_later_leader() -> None:
     assert cluster[5].applied == cluster[2].applied, "the server must continue as a learner"
 
 
+@pytest.mark.slow
 def test_removal_is_not_confirmed_until_the_removed_server_knows() -> None:
     """If the leader crashes before notifying the removed server, the next leader promotes it again.
 
@@ -350,6 +358,7 @@ def test_removal_notice_is_repeated_until_acknowledged() -> None:
     assert cluster[1].responses[7].done
 
 
+@pytest.mark.slow
 def test_removed_server_can_be_promoted_on_request() -> None:
     cluster = CoreCluster(5, timing=QUICK)
     cluster.elect(1)
@@ -367,6 +376,7 @@ def test_removed_server_can_be_promoted_on_request() -> None:
     assert 5 in voters_of(cluster[5]), "the next leader must keep the promotion"
 
 
+@pytest.mark.slow
 def test_removed_server_of_an_older_release_is_promoted_again_after_a_restart() -> None:
     cluster = CoreCluster(5, timing=QUICK)
     leader = cluster.elect(1)
@@ -510,6 +520,7 @@ def test_leader_replicates_to_a_voter_that_it_has_never_seen() -> None:
     assert NodeId(4) in cluster[1].node.role.peers  # type: ignore[union-attr]
 
 
+@pytest.mark.slow
 def test_leader_keeps_tracking_a_long_silent_voter() -> None:
     """Silent learners are dropped after a while, but silent voters are not."""
     cluster = running_cluster(3, 0, Timing())
@@ -553,6 +564,7 @@ def test_shrinking_from_three_voters_to_one_requires_confirmation() -> None:
     assert cluster.run(5_000, lambda: len(voters_of(cluster[1])) == 1)
 
 
+@pytest.mark.slow
 def test_removed_server_does_not_count_as_a_replacement() -> None:
     """The removed server looks like any other learner, but will not be promoted."""
     cluster = CoreCluster(4, timing=QUICK)
@@ -632,6 +644,7 @@ def test_leaving_sole_voter_does_not_promote_a_removed_server() -> None:
     assert cluster[2].node.abstains
 
 
+@pytest.mark.slow
 def test_removed_sole_voter_is_not_promoted_again() -> None:
     """No server sends the leader a removal notice, so it must start abstaining on its own."""
     cluster = running_cluster(1, 2)
@@ -819,6 +832,7 @@ def test_removed_server_does_not_disrupt_the_cluster() -> None:
     assert cluster[1].node.leader_ballot == ballot
 
 
+@pytest.mark.slow
 def test_at_most_one_voter_change_is_uncommitted_at_a_time() -> None:
     cluster = CoreCluster(1, learners=4, timing=QUICK)
     seen: list[int] = []

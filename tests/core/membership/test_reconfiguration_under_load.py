@@ -30,6 +30,7 @@ def read_all_the_time(cluster: CoreCluster, server: Server) -> None:
 # --- slightly lagging servers -----------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("sync_ms", [30, 100, 200])
 def test_learners_with_slower_disks_are_promoted(sync_ms: int) -> None:
     """These learners always hold what was committed a second ago, but never what was committed 50
@@ -54,6 +55,7 @@ def test_learners_are_promoted_if_every_disk_takes_over_a_second() -> None:
     assert cluster.run(30_000, lambda: len(voters_of(leader)) == 3)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("latency_ms", [20, 40, 310])
 def test_learners_with_high_latency_are_promoted(latency_ms: int) -> None:
     cluster = CoreCluster(1, learners=2, latency_us=latency_ms * MS)
@@ -63,6 +65,7 @@ def test_learners_with_high_latency_are_promoted(latency_ms: int) -> None:
     assert cluster.run(15_000, lambda: len(voters_of(leader)) == 3)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("at_ms", sweep([0, 300, 700, 900], default=1))
 def test_slightly_lagging_learner_replaces_a_removed_voter(at_ms: int) -> None:
     """If the learner were considered not to keep up, three voters would shrink to one."""
@@ -76,6 +79,7 @@ def test_slightly_lagging_learner_replaces_a_removed_voter(at_ms: int) -> None:
     assert (1,) not in seen
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("usual_ms", "slow_ms"), [(50, 450), (20, 600), (450, 450)])
 def test_learners_with_occasionally_slow_disks_are_promoted(usual_ms: int, slow_ms: int) -> None:
     """A slow write must not reset the time for which a learner has kept up."""
@@ -94,6 +98,7 @@ def test_learners_with_occasionally_slow_disks_are_promoted(usual_ms: int, slow_
 # --- stalled disks ----------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("at_ms", sweep([0, 300, 600, 900], default=1))
 def test_voter_whose_disk_stalled_for_a_second_is_dropped_first(at_ms: int) -> None:
     """When the set shrinks, voters with working disks must keep their votes."""

@@ -103,6 +103,7 @@ def peers(leader: Server) -> tuple[int, ...]:
     return leader.node.role.peers  # type: ignore[union-attr]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["s4", "s2", "s1"])
 def test_server_with_a_different_name_is_not_a_replacement(name: str) -> None:
     """Names default to the data directory, so several servers may share a name."""
@@ -111,6 +112,7 @@ def test_server_with_a_different_name_is_not_a_replacement(name: str) -> None:
     assert cluster[1].node.voters == (1, 2, 3)
 
 
+@pytest.mark.slow
 def test_existing_learner_does_not_replace_a_voter_with_the_same_name() -> None:
     cluster = CoreCluster(3, learners=1, timing=evolve(SLOW_TO_EVICT, promote_after_us=0))
     cluster[4].node.server_name = "s3"

@@ -23,12 +23,14 @@ def load(store: InventoryStore, kind: str, rows: str, **options: Any) -> ImportR
     return store.import_file("file.csv", kind=kind, **options)
 
 
+@pytest.mark.slow
 def test_set_import_is_a_physical_count_only_with_the_reason_count(shop: InventoryStore) -> None:
     load(shop, "set", "sku,on_hand,reason A,7,count B,7,")
     receipt = shop.ship({"A": 1, "B": 1}, occurred_at=LONG_AGO)
     assert receipt.already_counted == (Line("A", -1, "main"),)
 
 
+@pytest.mark.slow
 def test_imported_movement_is_late_only_if_it_has_occurred_at(shop: InventoryStore) -> None:
     shop.set_on_hand("A", 10, force=True, reason="count")
     load(shop, "receive", "sku,quantity,occurred_at A,5,2020-01-01T00:00Z")

@@ -42,6 +42,7 @@ def sold_after_crash(store: InventoryStore) -> int:
             return ORDERS - copy.level("A").on_hand
 
 
+@pytest.mark.slow
 def test_orders_share_commits_and_are_durable_when_reported(
     store: InventoryStore, tmp_path: Path
 ) -> None:
@@ -57,6 +58,7 @@ def test_orders_share_commits_and_are_durable_when_reported(
     assert len(durable) < 10
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("before", [0, 200, 205])
 def test_rejected_order_stops_the_import_as_early_as_on_a_cluster(
     store: InventoryStore, tmp_path: Path, before: int
@@ -93,6 +95,7 @@ CALLS: dict[str, Callable[[InventoryStore, Path], object]] = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", CALLS)
 def test_other_call_commits_the_buffered_commands(
     store: InventoryStore, tmp_path: Path, name: str

@@ -54,6 +54,7 @@ def test_set_import_dates_only_counts_and_predicts_no_false_shortage(shop):
     assert "date and time" in shop.load("set", SHEET, "A,1,count,2026-03-01").errors[0].message
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("claims", [None, make_claims("counter", ["read", "count"])])
 @pytest.mark.parametrize(("kind", "name"), [("count", None), ("set", None), ("set", "sheet")])
 def test_counts_with_a_long_history_are_sent_in_parts_and_once(
@@ -88,6 +89,7 @@ def test_count_import_with_many_times_is_split_between_items(tmp_path):
         assert [line.counted for line in shop.get_count(count).lines] == [4] * 16
 
 
+@pytest.mark.slow
 def test_only_the_item_whose_history_is_too_long_is_left(shop, monkeypatch):
     rows = SHEET, *[f"{sku},90,count,{NINE}" for sku in SKUS]
     first = shop.load("set", *rows)
@@ -126,6 +128,7 @@ def test_reversed_count_does_not_revive_an_undone_import(shop, kind, undoes_firs
     assert shop.stock() == [30]
 
 
+@pytest.mark.slow
 def test_undo_reports_a_count_that_hides_more_sales_than_the_stock(shop):
     report = shop.load("set", SHEET, "A,20,count,", "B,20,count,")
     shop.ship({"A": 40}, occurred_at=at(9))

@@ -10,6 +10,8 @@ import pytest
 
 from distinv import AnswerNeeded, InventoryStore
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def store() -> Iterator[InventoryStore]:

@@ -67,6 +67,7 @@ BAD_FILES = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("data", "options", "message"), BAD_FILES.values(), ids=BAD_FILES)
 def test_import_rejects_a_malformed_file(
     tmp_path: Path, data: str | bytes, options: dict[str, Any], message: str
@@ -82,11 +83,13 @@ AWKWARD_FILES = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("data", AWKWARD_FILES.values(), ids=AWKWARD_FILES)
 def test_import_reads_an_awkward_file_within_the_limits(tmp_path: Path, data: str | bytes) -> None:
     assert [each.after for each in imported(tmp_path, data).largest_changes] == [5]
 
 
+@pytest.mark.slow
 def test_import_does_not_copy_a_huge_reference_into_every_rejected_line(tmp_path: Path) -> None:
     data = f"reference,sku,quantity\n{'x' * LONG},MUG,1\n" + ",MUG,1\n" * 100
     assert imported(tmp_path, data, "orders").refused == 101
@@ -101,6 +104,7 @@ def edited(parts: dict[str, bytes], old: bytes, new: bytes) -> bytes:
     return packed({name: part.replace(old, new) for name, part in parts.items()})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("format", FORMATS)
 def test_import_reads_every_workbook_format(tmp_path: Path, format: str) -> None:
     report = imported(tmp_path, packed(FORMATS[format](TABLE)))
@@ -117,6 +121,7 @@ def test_import_rejects_a_cell_far_outside_the_table(
         imported(tmp_path, packed(FORMATS[format]({**TABLE, cell: "x"})))
 
 
+@pytest.mark.slow
 def test_import_rejects_a_zip_bomb(tmp_path: Path) -> None:
     with pytest.raises(InvalidRequest, match="unpacks to 9,"):
         imported(tmp_path, edited(xlsx(TABLE), b"MUG", b"M" * 9_000_000))
@@ -136,12 +141,14 @@ def test_import_rejects_endlessly_repeated_rows(tmp_path: Path) -> None:
         imported(tmp_path, edited(ods(TABLE), b'repeated="1"', b'repeated="200000"'))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("declared", [b"A1:B2", b"C1:D2"], ids=["dimension", "merged range"])
 def test_import_ignores_a_huge_declared_range(tmp_path: Path, declared: bytes) -> None:
     data = edited(xlsx({**TABLE, (1, 2): "x"}), declared, declared[:3] + b"XFD1048576")
     assert imported(tmp_path, data).applied == 1
 
 
+@pytest.mark.slow
 def test_import_rejects_a_damaged_sheet(tmp_path: Path) -> None:
     with pytest.raises(InvalidRequest, match=r"sheet 'Stock'.*damaged"):
         imported(tmp_path, edited(xlsx(TABLE), b"<v>3</v>", b"<v>99</v>"))
@@ -155,6 +162,7 @@ def test_import_rejects_a_workbook_whose_loader_stops_early(
         imported(tmp_path, packed(xlsx(TABLE)))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("name", "value"), [("executable", "/usr/bin/uwsgi"), ("frozen", True)])
 def test_import_reads_a_workbook_in_an_embedded_interpreter(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str, value: object

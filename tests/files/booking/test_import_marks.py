@@ -189,6 +189,7 @@ def test_undo_takes_a_last_batch_whose_rows_have_notes(
     assert shop.sold() == [0, 0, 0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("valid_rows", [0, 1])
 def test_undo_takes_a_batch_that_follows_skipped_rows(
     shop: OrderImportStore, valid_rows: int

@@ -23,6 +23,7 @@ def load(store, tmp_path):
     return TextImporter(store, tmp_path / "file.csv", kind="set").run
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("text", "stock"),
     [

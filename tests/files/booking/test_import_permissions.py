@@ -23,6 +23,7 @@ def store() -> Iterator[InventoryStore]:
         yield store
 
 
+@pytest.mark.slow
 def test_one_forbidden_location_stops_the_whole_import(
     store: InventoryStore, tmp_path: Path
 ) -> None:

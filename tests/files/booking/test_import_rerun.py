@@ -55,6 +55,7 @@ def test_rerun_stops_at_a_batch_with_different_rows(shop: TextImporter) -> None:
     assert shop.on_hand("A", "B") == [11, 12]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "text"),
     [
@@ -134,6 +135,7 @@ def test_rejected_lines_path_is_checked_before_sending(shop: TextImporter) -> No
 # --- files exported by distinv ----------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_import_of_an_export_accepts_unusual_skus(shop: TextImporter, tmp_path: Path) -> None:
     for sku in ("a", "Total", "2024-01-02", "00417", "417"):
         shop.store.put_item(sku)
@@ -166,6 +168,7 @@ def test_rejected_delivery_gains_no_reference_from_the_line_above(shop: TextImpo
     assert "DN-7" not in rest.read_text("utf-8")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("more", [[], ["location"]])
 def test_rejected_line_keeps_the_location_of_its_sheet(shop: TextImporter, more: list[str]) -> None:
     path, rest = shop.folder / "file.xlsx", shop.folder / "rest.csv"

@@ -29,6 +29,7 @@ def adjust(shop: CheckedStore, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) 
     return adjust
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("on_error", ["stop", "skip"])
 @pytest.mark.parametrize("rows", list(permutations(["C,-5,S1", "C,9,P1", "C,-1,S2"])))
 def test_order_within_a_batch_does_not_matter(

@@ -87,6 +87,7 @@ VALUES = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", sweep(range(150), default=30))
 def test_column_with_an_unknown_heading_changes_nothing(run, seed):
     random = Random(seed)
@@ -111,6 +112,7 @@ def test_column_with_an_unknown_heading_changes_nothing(run, seed):
         assert run(kind, rows, as_json, layout=layout)[1] == stock, rows
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("subject", ["shipped", "received", "counted", "recounted", "packs"])
 def test_each_word_is_recognized_unless_an_unknown_one_stands_beside_it(subject):
     for word in words_for(f"topic_{subject}").spellings:
@@ -136,6 +138,7 @@ CONTRADICTIONS = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_layout", [False, True])
 @pytest.mark.parametrize(("kind", "text", "stock"), CONTRADICTIONS)
 def test_first_answer_to_a_contradiction_books_the_true_quantity(
@@ -154,6 +157,7 @@ def test_loose_units_of_a_json_object_without_packs_are_not_multiplied(run):
     assert run("set", text, as_json=True, columns=columns)[1] == {"CUP": 13, "JUG": 4}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "text"),
     [
@@ -187,6 +191,7 @@ def test_doubt_gives_an_example_and_spares_prices_and_ids(run):
     assert doubt.text == "'Qty 2' differs from 'Qty' in 1 of 2 lines, such as '2' beside '3'"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("line", ["Nachlieferung,,", ",Reliquat,", ",,TO FOLLOW", "Backorder,May,"])
 def test_lines_below_a_text_about_missing_goods_are_asked_about(run, line):
     text = f"SKU,Name,Qty / CUP,Cup,7 / {line} / JUG,Jug,3"
@@ -211,6 +216,7 @@ def test_text_among_skipped_lines_is_asked_about(run):
     }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["set", "count", "receive", "adjust", "orders"])
 @pytest.mark.parametrize("position", range(4))
 def test_unknown_text_between_the_rows_is_reported(run, kind, position):
@@ -231,6 +237,7 @@ def test_answer_about_a_subheading_does_not_redefine_a_direction(run):
     assert run("adjust", text, **doubt.answers[-1].options)[1] == {"CUP": 51, "JUG": 45}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "text"),
     [
@@ -260,6 +267,7 @@ def test_unknown_status_on_every_line_is_a_doubt(run):
     assert run("receive", text, **ignore.options)[0].doubts == ()
 
 
+@pytest.mark.slow
 def test_unused_date_is_a_doubt_that_does_not_stop_an_import_without_guesses(run):
     text = "Order,Order date,SKU,Qty / 1,03/04/2020,CUP,7"
     layout = run("orders", text)[0].layout
@@ -281,6 +289,7 @@ def test_date_of_something_else_is_no_doubt(run, kind, text):
     assert run(kind, text)[0].doubts == ()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("verdict", ["DEFECTIVE", "CUSTOMER_DAMAGED", "EXPIRED", "Unsellable"])
 def test_disposition_of_returns_stops_only_for_unsellable_goods(run, verdict):
     heading = "detailed-disposition"
@@ -297,6 +306,7 @@ def test_remark_with_an_unknown_word_is_only_a_doubt(run, remark):
     assert (len(report.doubts), stock) == (1, {"CUP": 57, "JUG": 53})
 
 
+@pytest.mark.slow
 def test_packs_far_down_in_a_file_are_found(run):
     text = "SKU,Case size,Cases,Units" + " / CUP,12,0,1" * 1_200 + " / JUG,12,5,2"
     assert question_of(run, "count", text).subject == "Cases"

@@ -91,6 +91,7 @@ def test_undo_takes_back_the_units_that_paid_off_a_shortfall(shop, load, deliver
     assert net(shop) == delivered - 3
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("sold", [0, 600])
 def test_undo_is_complete_if_only_the_first_batch_paid_off(shop, load, sold):
     rows = [f"MUG,1,{number}" for number in range(BATCH_ROWS)]

@@ -88,6 +88,7 @@ def interrupt(*_: object) -> None:
 DELIVERY = "sku,quantity A,5 B,5 C,5"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("import_id", [None, "monday:1"])
 @pytest.mark.parametrize(
     ("kind", "rows"),
@@ -146,6 +147,7 @@ def test_undo_that_takes_nothing_back_still_lets_the_file_apply_again(
     assert stock(shop) == [5, 5, 5]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["receive", "adjust"])
 def test_file_that_was_partly_undone_is_asked_about(
     shop: InventoryStore, load: Load, kind: str
@@ -433,6 +435,7 @@ def test_items_get_their_earlier_values_back(shop: InventoryStore, load: Load) -
     assert shop.get_item("A").name == "x"
 
 
+@pytest.mark.slow
 def test_items_can_be_imported_again_after_each_undo(
     shop: InventoryStore, load: Load, now: Clock
 ) -> None:
@@ -442,6 +445,7 @@ def test_items_can_be_imported_again_after_each_undo(
         assert shop.undo_import(wrong).reverted_items == ("A",)
 
 
+@pytest.mark.slow
 def test_archiving_an_undo_does_not_make_the_next_import_apply_twice(
     shop: InventoryStore, load: Load, now: Clock
 ) -> None:

@@ -57,6 +57,7 @@ def random_orders(random):
     return rows
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("case", [name for name in UNDERSTOOD if "errors" not in name])
 def test_undo_import_of_orders_restores_every_cause(shop, case):
     headings, rows, _ = UNDERSTOOD[case]
@@ -71,6 +72,7 @@ def test_undo_import_of_orders_restores_every_cause(shop, case):
         assert books(shop) == once
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", sweep(range(30), default=3))
 def test_undo_import_of_changed_orders_restores_every_cause(shop, seed):
     random = Random(seed)
@@ -87,6 +89,7 @@ def test_undo_import_of_changed_orders_restores_every_cause(shop, seed):
     assert books(shop) == once
 
 
+@pytest.mark.slow
 def test_undo_import_reverses_returns_with_little_stock(shop):
     imported = shop.load("orders", RETURNS, "1,A,3,3", "2,A,2,2")
     shop.ship({"A": 30})
@@ -122,6 +125,7 @@ def test_undo_import_resumes_between_a_sale_and_its_return(shop, error, sent_bef
     assert books(shop) == before
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("counted_first", [False, True])
 @pytest.mark.parametrize("hour", [8, 10, 12])
 def test_undo_import_of_a_sale_and_its_return_leaves_the_counted_stock(shop, hour, counted_first):
@@ -152,6 +156,7 @@ def test_undo_import_takes_adjustments_that_cancel_out_off_their_references(shop
         assert [books(shop, reference=reference) for reference in "XYZ"] == [{}, {}, {}]
 
 
+@pytest.mark.slow
 def test_undo_import_of_returns_keeps_the_stock_right_under_protocol_3(tmp_path, monkeypatch):
     monkeypatch.setattr("distinv.store.inventory_store.NEWEST_PROTOCOL", 3)
     with CountingShop(tmp_path) as shop:
@@ -163,6 +168,7 @@ def test_undo_import_of_returns_keeps_the_stock_right_under_protocol_3(tmp_path,
             assert shop.stock("AB") == [30, 30]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["receive", "adjust", "set"])
 @pytest.mark.parametrize("seed", sweep(range(30), default=3))
 def test_undo_import_restores_every_reference(shop, kind, seed):
@@ -209,6 +215,7 @@ def test_undo_import_in_parts_and_its_reversal_count_for_the_references(shop):
     assert list(map(deltas, "XYZ")) == [[4, -4], [5, -2, -3, 3], [1, -1, 1]]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("answer", "stock"), [("rest", 20), ("all", 420)])
 def test_undo_import_after_a_count_corrects_only_the_books(shop, answer, stock):
     rows = PLAIN, "X,A,300", "Y,A,100", "X,B,1"
@@ -237,6 +244,7 @@ def test_order_that_was_undone_after_a_count_is_not_sold_twice(shop, time):
     assert books(shop)["A", "main", "sold"] == -5
 
 
+@pytest.mark.slow
 def test_undated_return_that_was_counted_is_not_restocked_twice(shop):
     rows = f"{PLAIN},occurred_at", f"1,A,3,{at(9).isoformat()}", "1-R,A,-1,"
     imported = shop.load("orders", *rows)

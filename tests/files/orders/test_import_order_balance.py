@@ -46,6 +46,7 @@ class ModelOrder:
     is_booked: bool = False
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", sweep(sorted(range(25), key=lambda n: n % 4), default=7))
 def test_stock_follows_a_plain_model_of_orders(shop: OrderImportStore, seed: int) -> None:
     """The seed also sets the time of archiving, so the default run takes every fourth seed."""
@@ -118,6 +119,7 @@ def test_receipt_of_another_day_is_no_repetition(shop: OrderImportStore) -> None
     assert shop.sold() == [2, 0, 0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("case", UNDERSTOOD.values(), ids=UNDERSTOOD)
 def test_layout_has_the_words_of_its_file(
     shop: OrderImportStore, case: tuple[str, str, list[int]]
@@ -140,6 +142,7 @@ def test_two_dates_do_not_stop_an_import(shop: OrderImportStore) -> None:
     assert counts(shop.load(f"{PLAIN},Date,Date", "1,A,2,2026-03-01,2026-03-02")) == (1, 0, 0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("heading", "number", "status", "is_same"),
     [
@@ -160,6 +163,7 @@ def test_order_may_change_its_date(
     assert (report.replayed, len(report.questions)) == (is_same, not is_same)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("rows", "sold"),
     [
@@ -255,6 +259,7 @@ def test_parcel_that_may_be_archived_is_asked_about(
         counts(shop.load(STATUS, rows, changed_orders="update", **each.options))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("headings", "rows"),
     [

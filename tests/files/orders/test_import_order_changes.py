@@ -41,6 +41,7 @@ LOGS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("case", LOGS.values(), ids=LOGS)
 def test_item_under_several_statuses_is_asked_about(
     tmp_path: Path, case: tuple[str, str, list[int], list[int]]
@@ -77,6 +78,7 @@ def test_cancellation_in_a_log_is_taken_back_once(shop: OrderImportStore) -> Non
     assert shop.sold() == [2, 0, 0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("choice", "sold"), [(0, 3), (1, 2)])
 @pytest.mark.parametrize(
     ("headings", "row"),
@@ -93,6 +95,7 @@ def test_cancelled_negative_line_is_asked_about(
         assert shop.sold() == [sold, 0, 0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("rows", "sold"),
     [
@@ -119,6 +122,7 @@ def test_booked_return_that_has_been_cancelled_since_is_asked_about(shop: OrderI
     assert counts(shop.load(headings, rows, **report.questions[0].answers[0].options)) == (0, 0, 2)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("row", ["1,A,2,cancelled", "1,A,0,void", "1,,,void", "1,A,2,returned"])
 def test_order_that_was_first_seen_as_cancelled_is_not_sold_unasked(
     shop: OrderImportStore, row: str
@@ -136,6 +140,7 @@ def test_order_that_was_first_seen_as_cancelled_is_not_sold_unasked(
         assert shop.sold() == [sold, 1, 0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("files", [*permutations(["1,A,2,paid", "1,A,2,sent", "1,A,2,void"])])
 def test_exports_can_be_imported_in_any_order(
     shop: OrderImportStore, files: tuple[str, ...]
@@ -145,6 +150,7 @@ def test_exports_can_be_imported_in_any_order(
     assert shop.sold() == [0, 0, 0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("more", ["", "2,B,1,paid"])
 def test_undo_forgets_a_cancellation(shop: OrderImportStore, more: str) -> None:
     for _ in range(2):
@@ -154,6 +160,7 @@ def test_undo_forgets_a_cancellation(shop: OrderImportStore, more: str) -> None:
     assert (counts(shop.load(STATUS, "1,A,2,paid")), shop.sold()) == ((1, 0, 0), [2, 0, 0])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("reference", ["1", "1-R"])
 def test_undo_forgets_a_sale_that_the_same_file_returned(
     shop: OrderImportStore, reference: str
@@ -187,6 +194,7 @@ def test_report_notes_cancellations_that_a_till_may_not_record(shop: OrderImport
     assert any("an older export would sell them" in note for note in report.notes)
 
 
+@pytest.mark.slow
 def test_orders_that_shared_an_undo_keep_their_own_returns(shop: OrderImportStore) -> None:
     headings = f"{STATUS},returned_quantity"
     shop.load(PLAIN, "1,A,4 2,A,3")
@@ -197,6 +205,7 @@ def test_orders_that_shared_an_undo_keep_their_own_returns(shop: OrderImportStor
     assert shop.sold()[0] == 1
 
 
+@pytest.mark.slow
 def test_total_includes_a_return_that_replaced_an_undone_one(shop: OrderImportStore) -> None:
     shop.load(PLAIN, "1,A,4")
     shop.undo_import(shop.load(PLAIN, "1-R1,A,-1").import_id)
@@ -205,6 +214,7 @@ def test_total_includes_a_return_that_replaced_an_undone_one(shop: OrderImportSt
     assert shop.sold()[0] == 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("cancelled", "left"),
     [("1,A,3,void, 1,B,1,void,", [0, 0, 0]), ("1,A,3,paid,1 1,B,1,paid,", [2, 1, 0])],
@@ -226,6 +236,7 @@ def test_reinstated_order_is_asked_about(
         assert shop.sold() == [2, 1, 0]
 
 
+@pytest.mark.slow
 def test_undo_cancels_a_reinstated_order_again(shop: OrderImportStore) -> None:
     shop.load(STATUS, "1,A,2,paid")
     shop.load(STATUS, "1,A,2,void")

@@ -25,6 +25,7 @@ def report(shop):
     return {name: abs(row[name]) for name in ("sold", "returned", "adjusted") if row[name]}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("reason", ["Damaged", "damaged", "returned", "cancelled"])
 @pytest.mark.parametrize(
     ("column", "lines", "expected"),

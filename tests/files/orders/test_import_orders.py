@@ -39,6 +39,7 @@ def shop(tmp_path: Path) -> Iterator[OrderImportStore]:
 # --- statuses ---------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("case", UNDERSTOOD.values(), ids=UNDERSTOOD)
 def test_statuses_decide_what_is_sold(
     shop: OrderImportStore, case: tuple[str, str, list[int]]
@@ -65,6 +66,7 @@ ASKED = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("case", ASKED.values(), ids=ASKED)
 def test_unclear_status_is_asked_about(tmp_path: Path, case: tuple[str, str, list[Any]]) -> None:
     rows, status, results = case
@@ -117,6 +119,7 @@ def test_invalid_options_are_rejected(shop: OrderImportStore, options: Any) -> N
         shop.load(PLAIN, "1,A,1", **options)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", sweep(range(15), default=5))
 def test_result_does_not_depend_on_the_order_of_rows(tmp_path: Path, seed: int) -> None:
     random = Random(seed)
@@ -142,6 +145,7 @@ def test_result_does_not_depend_on_the_order_of_rows(tmp_path: Path, seed: int) 
 # --- overlapping exports ----------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("lookups_per_page", [1, 1_000], ids=["scan", "lookups"])
 def test_overlapping_export_sells_only_the_new_orders(
     shop: OrderImportStore, monkeypatch: pytest.MonkeyPatch, lookups_per_page: int
@@ -157,6 +161,7 @@ def test_overlapping_export_sells_only_the_new_orders(
     assert shop.sold() == [60, 1, 0]
 
 
+@pytest.mark.slow
 def test_many_orders_are_compared_with_few_queries(shop: OrderImportStore) -> None:
     rows = " ".join([f"{number},{'ABC'[number % 3]},1" for number in range(200)])
     shop.load(PLAIN, rows)
@@ -198,6 +203,7 @@ def test_replayed_order_may_name_a_deleted_item(shop: OrderImportStore) -> None:
     assert counts(shop.load(PLAIN, "1,A,100 2,B,1")) == (1, 1, 0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("choice", "sold"), [(0, [3, 2, 0]), (1, [1, 0, 4]), (2, [4, 2, 4])])
 def test_changed_order_is_asked_about(shop: OrderImportStore, choice: int, sold: list[int]) -> None:
     shop.load(PLAIN, "1,A,3 1,B,2")
@@ -208,6 +214,7 @@ def test_changed_order_is_asked_about(shop: OrderImportStore, choice: int, sold:
         assert shop.sold() == sold
 
 
+@pytest.mark.slow
 def test_updated_order_is_replayed_and_can_change_again(shop: OrderImportStore) -> None:
     for quantity in (3, 1, 4):
         last = shop.load(PLAIN, f"1,A,{quantity}", changed_orders="update")
@@ -219,6 +226,7 @@ def test_updated_order_is_replayed_and_can_change_again(shop: OrderImportStore) 
     assert shop.sold() == [0, 0, 0]
 
 
+@pytest.mark.slow
 def test_order_that_is_split_over_two_exports_can_be_completed(shop: OrderImportStore) -> None:
     shop.load(PLAIN, "1,A,3")
     add = shop.load(PLAIN, "1,B,2").questions[0].answers[-1]
@@ -230,6 +238,7 @@ def test_order_that_is_split_over_two_exports_can_be_completed(shop: OrderImport
     assert shop.sold() == [3, 0, 0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("old", "new"), [("0017", "17"), ("17", "#17"), ("17.0", "017")])
 def test_number_that_is_written_differently_is_asked_about(
     shop: OrderImportStore, old: str, new: str
@@ -271,6 +280,7 @@ def test_order_that_may_be_archived_is_asked_about(shop: OrderImportStore) -> No
     assert counts(shop.load(f"{PLAIN},occurred_at", f"2,B,1, 3,C,1,{later}")) == (1, 1, 0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("moment", range(4))
 @pytest.mark.parametrize("crashes", [True, False], ids=["crash", "concurrent import"])
 def test_interrupted_import_books_everything_once(
@@ -312,6 +322,7 @@ def test_file_of_rejected_lines_keeps_the_status_of_an_order(shop: OrderImportSt
 # --- cancellations and returns ----------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("rows", "sold", "reason"),
     [
@@ -345,6 +356,7 @@ def test_goods_come_back_once_and_can_be_undone(
     assert counts(shop.load(PLAIN, "1,A,3")) == (1, 0, 0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("restock", [True, False])
 def test_return_that_was_booked_by_hand_is_replayed(shop: OrderImportStore, restock: bool) -> None:
     shop.reverse(shop.load(PLAIN, "1,A,3").seq, {"A": 1}, restock=restock)
@@ -353,6 +365,7 @@ def test_return_that_was_booked_by_hand_is_replayed(shop: OrderImportStore, rest
     assert shop.sold()[0] == (1 if restock else 2)
 
 
+@pytest.mark.slow
 def test_returns_with_their_own_references_never_exceed_the_sale(shop: OrderImportStore) -> None:
     shop.ship({"A": 3}, reference="1")
     shop.load(PLAIN, "1-R1,A,-2")
@@ -361,6 +374,7 @@ def test_returns_with_their_own_references_never_exceed_the_sale(shop: OrderImpo
         assert (shop.load(STATUS, "1,A,3,cancelled").errors, shop.sold()[0]) == ((), 0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("rows", "sold"),
     [
@@ -378,6 +392,7 @@ def test_cancelled_line_needs_no_quantity(
         assert shop.sold() == sold
 
 
+@pytest.mark.slow
 def test_order_whose_quantities_became_0_is_asked_about(shop: OrderImportStore) -> None:
     shop.load(PLAIN, "1,A,3")
     assert shop.load(PLAIN, "1,A,0").questions[0].kind == "changed_order"
@@ -386,6 +401,7 @@ def test_order_whose_quantities_became_0_is_asked_about(shop: OrderImportStore) 
         assert shop.sold() == [0, 0, 0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("undos", range(3))
 @pytest.mark.parametrize(("row", "sold"), [("1,A,5,paid,2", 3), ("1,A,5,cancelled,", 0)])
 def test_total_includes_returns_under_other_references(
@@ -409,6 +425,7 @@ def test_return_that_may_be_in_an_earlier_total_is_asked_about(shop: OrderImport
     assert "possibly of the same units" in shop.load(PLAIN, "1-R,A,-1").questions[0].text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("row", ["1,A,-1,", "1,A,-2,2026-03-05T09:00Z"])
 def test_second_return_under_one_reference_is_asked_about(shop: OrderImportStore, row: str) -> None:
     shop.load(PLAIN, "1,A,5")
@@ -433,6 +450,7 @@ def test_undo_of_a_sale_with_a_larger_return(shop: OrderImportStore) -> None:
     assert shop.sold()[0] == 0
 
 
+@pytest.mark.slow
 def test_return_without_a_sale_is_asked_about(shop: OrderImportStore) -> None:
     (question,) = shop.load(PLAIN, "1,A,2 C9,B,-3").questions
     skip, receive = question.answers
@@ -451,6 +469,7 @@ def test_till_may_reverse_a_sale_but_not_receive_a_return(shop: OrderImportStore
     assert report.errors[0].code == "permission_denied"
 
 
+@pytest.mark.slow
 def test_sold_order_that_has_failed_since_is_asked_about(shop: OrderImportStore) -> None:
     shop.load(PLAIN, "1,A,2")
     skip, cancel = shop.load(STATUS, "1,A,2,failed").questions[0].answers

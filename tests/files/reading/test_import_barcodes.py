@@ -67,6 +67,7 @@ BARCODES = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("text", "barcodes"), BARCODES.items())
 def test_barcodes_are_imported(
     store: InventoryStore, run: Import, text: str, barcodes: Any
@@ -217,6 +218,7 @@ def test_undo_keeps_a_reorder_point_that_was_changed_since(
 # --- export -----------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "options",
     [{}, {"for_excel": True, "separator": ";"}, {"format": "jsonl"}, {"format": "xlsx"}],

@@ -187,6 +187,7 @@ def test_merged_reference_forms_one_order(tmp_path: Path) -> None:
 # --- long cells -------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("text", ["<li>x</li>\n" * 900, 'a ""b"",\n' * 20_000], ids=len)
 def test_long_description_is_one_cell(tmp_path: Path, text: str) -> None:
     data = f'sku,description,on_hand\nMUG,"{text}",5\nVASE,,7\n'

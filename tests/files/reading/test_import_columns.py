@@ -430,6 +430,7 @@ READ: dict[str, tuple[str, str, dict[str, int]]] = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("case", READ.values(), ids=READ)
 def test_import_does_not_ask_about_a_clear_file(
     store: InventoryStore, tmp_path: Path, case: Any
@@ -439,6 +440,7 @@ def test_import_does_not_ask_about_a_clear_file(
     assert changes(store) == levels
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "heading", "first", "second"),
     [
@@ -465,6 +467,7 @@ def test_unknown_contents_are_only_unconfirmed(
     assert heading in report.unconfirmed
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", ["csv", "json"])
 @pytest.mark.parametrize(
     "text",
@@ -485,6 +488,7 @@ def test_repeated_lines_are_added_up_only_on_request(
     assert store.import_file(path, kind="set", **split.options).new_items == ("CUP-a", "CUP-b")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_layout", [False, True])
 @pytest.mark.parametrize(
     ("text", "refused"),
@@ -552,6 +556,7 @@ def test_report_counts_every_row_once(
     assert (report.lines, report.applied, report.refused, report.without_effect) == counts
 
 
+@pytest.mark.slow
 def test_evidence_in_the_last_line_of_a_long_file_counts(
     store: InventoryStore, tmp_path: Path
 ) -> None:
@@ -651,6 +656,7 @@ def test_missing_location_is_rejected_in_any_line(
     assert "the location is missing" in error.message
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("text", "cause", "answer"),
     [
@@ -675,6 +681,7 @@ def test_file_without_a_usable_row_names_the_cause(
     assert changes(store) == {"CUP": 7}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("name", "answers"), [("Harbour", []), ("Count harbour", ["harbour"])])
 def test_sheet_named_after_a_location_is_not_booked_at_main(
     store: InventoryStore, tmp_path: Path, name: str, answers: list[str]

@@ -110,6 +110,7 @@ def test_chardet_suggests_the_encoding(shop: InventoryStore, path: Path) -> None
     assert caught.value.questions[0].answers[0].options == {"encoding": "cp1250"}
 
 
+@pytest.mark.slow
 def test_workbook_time_just_after_midnight(shop: InventoryStore, tmp_path: Path) -> None:
     book = openpyxl.Workbook()
     book.worksheets[0].append(["sku", "quantity", "occurred_at"])
@@ -171,12 +172,14 @@ def test_encoding_applies_to_excel_95(shop: InventoryStore, path: Path) -> None:
     assert shop.available("Ђ-1") == 3
 
 
+@pytest.mark.slow
 def test_shift_jis_covers_windows_characters_in_excel_95(shop: InventoryStore, path: Path) -> None:
     path.write_bytes(excel_95(["sku", "on_hand"], ["茶碗①", "3"], encoding="cp932"))
     shop.import_file(path, kind="set", encoding="shift_jis")
     assert shop.available("茶碗①") == 3
 
 
+@pytest.mark.slow
 def test_guessed_encoding_of_excel_95_is_reported(shop: InventoryStore, path: Path) -> None:
     path.write_bytes(excel_95(["sku", "name"], ["PEN", RUSSIAN]))
     assert "read as cp1251" in shop.import_file(path, kind="items").notes[0]

@@ -70,6 +70,7 @@ PACKS = "SKU,Qty,Pack size\nCUP,1,{}".format
 PRICED = "SKU\tQty\tPrice\nRICE\t{} kg\t{}".format
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("choice", [0, -1])
 @pytest.mark.parametrize(
     ("first", "options", "second"),
@@ -104,6 +105,7 @@ def test_contradiction_is_asked_about_once(
         assert job.run(second).layout == answered.layout
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_old", [False, True])
 @pytest.mark.parametrize(
     ("first", "options", "second"),
@@ -135,6 +137,7 @@ def test_right_job_continues(
     job.run(second)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "first", "second"),
     [
@@ -196,6 +199,7 @@ def test_old_layout_asks_once_about_a_likelier_stock_column(job: Job) -> None:
     job.run(text, "set")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_old", [False, True])
 @pytest.mark.parametrize("first", ["Sale", "IN"])
 def test_mixed_signs_are_asked_about_once(job: Job, first: str, is_old: bool) -> None:
@@ -236,6 +240,7 @@ def test_word_in_every_order_is_not_taken_for_free_text(job: Job) -> None:
         job.run("Order,SKU,Qty,Ziel\n3,CUP,1,hq\n4,CUP,1,north", "orders")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "heading", "first", "second"),
     [
@@ -262,6 +267,7 @@ def test_old_layout_asks_once_about_a_column_that_may_have_been_uniform(
     job.run(f"{start}{second}", kind)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "heading", "lines"),
     [

@@ -297,6 +297,7 @@ BIGCOMMERCE = "Item,SKU,Inventory Tracking,Current Stock\nProduct,P,variant,3\nV
 EBAY = "Item number,Variation details,Custom label (SKU),Available quantity\n"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_layout", [False, True])
 @pytest.mark.parametrize(
     "text",
@@ -355,6 +356,7 @@ def test_sorted_variants_are_rejected(shop: TextImporter, order: str, has_layout
     assert shop.run("\n".join([headings, rows[1], rows[0]]), "set", layout=layout).applied == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_layout", [False, True])
 @pytest.mark.parametrize("first", ["Direction", "Status"])
 @pytest.mark.parametrize("second", ["Delivery status", "QC status", "Status"])

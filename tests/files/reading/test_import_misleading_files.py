@@ -32,6 +32,7 @@ def shop(tmp_path: Path) -> Iterator[TextImporter]:
         yield TextImporter(store, tmp_path / "file.csv", create=True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "text"),
     [
@@ -135,6 +136,7 @@ def odoo(location: str, quantity: int = 3, shelf: str = "WH/Stock") -> str:
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "text",
     [

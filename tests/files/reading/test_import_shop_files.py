@@ -203,6 +203,7 @@ ACCEPTED: dict[str, tuple[str, str, dict[str, int]]] = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("case", ACCEPTED.values(), ids=ACCEPTED)
 def test_import_accepts_common_file_variants(
     goods: CheckedStore, tmp_path: Path, case: tuple[str, str, dict[str, int]]
@@ -338,6 +339,7 @@ REJECTED: dict[str, tuple[str, str, str]] = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("case", REJECTED.values(), ids=REJECTED)
 def test_import_rejects_suspicious_lines(
     goods: CheckedStore, tmp_path: Path, case: tuple[str, str, str]
@@ -390,6 +392,7 @@ PLAIN: dict[str, tuple[str, dict[str, int]]] = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("case", PLAIN.values(), ids=PLAIN)
 def test_import_takes_unusual_but_valid_names_literally(
     goods: CheckedStore, tmp_path: Path, case: tuple[str, dict[str, int]]
@@ -421,6 +424,7 @@ def test_import_reports_unknown_location_column_unless_create_is_set(
 # --- import options ---------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_import_reports_new_items_and_rejects_them_if_create_is_false(
     goods: CheckedStore, tmp_path: Path
 ) -> None:
@@ -532,6 +536,7 @@ def test_rejected_lines_file_can_be_corrected_and_imported(
     assert (stock(goods)["00417"], stock(goods)["PLATE"]) == (12, 9)
 
 
+@pytest.mark.slow
 def test_stocktake_can_be_imported_from_a_file(goods: CheckedStore, tmp_path: Path) -> None:
     count = goods.open_count()
     text = "sku,counted\nMUG,7\nPLATE,0\nMUG,2\n"
@@ -544,6 +549,7 @@ def test_stocktake_can_be_imported_from_a_file(goods: CheckedStore, tmp_path: Pa
     assert (stock(goods)["MUG"], stock(goods)["PLATE"]) == (8, 0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("separator", [",", ";"])
 def test_excel_csv_export_round_trips(goods: CheckedStore, tmp_path: Path, separator: str) -> None:
     goods.put_item("=1+1", name="-5 %")

@@ -75,6 +75,7 @@ def warnings(caplog):
     return lambda: [text for text in caplog.messages if any(part in text for part in phrases)]
 
 
+@pytest.mark.slow
 @every_kind
 @pytest.mark.parametrize(
     "cells",
@@ -98,6 +99,7 @@ def test_time_that_matters_is_asked_about_and_the_answer_works(shop, kind, cells
     assert (report.applied, shop.mugs) == (1, shelf)
 
 
+@pytest.mark.slow
 @every_kind
 @pytest.mark.parametrize("uses_time", [True, False])
 def test_layout_asks_once_and_keeps_the_answer(shop, kind, uses_time, warnings):
@@ -199,6 +201,7 @@ def test_long_feed_warns_without_reading_the_ledger(shop, monkeypatch, warnings)
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("format", ["csv", "json"])
 def test_column_whose_dates_start_late_is_found(shop, format):
     shop.put_item("CUP")
@@ -231,6 +234,7 @@ def test_scans_of_one_item_have_their_earliest_time(shop):
     assert shop.mugs == 13
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_busy", [False, True])
 def test_long_sheet_is_checked_or_warns(shop, is_busy, monkeypatch, warnings):
     skus = [f"CUP-{number}" for number in range(30)]
@@ -452,6 +456,7 @@ def test_workbook_with_a_date_cell_and_a_time_cell_is_dated(shop):
     )
 
 
+@pytest.mark.slow
 @pytest.mark.anyio
 @pytest.mark.parametrize("anyio_backend", [jumping_clock("asyncio")])
 @pytest.mark.parametrize("size", [4, 30])

@@ -29,6 +29,7 @@ def test_file_without_rows_changes_nothing(tmp_path: Path, kind: Any, name: str,
         assert store.import_file(tmp_path / name, kind=kind).outcome == "unchanged"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("what", "kind"), [("levels", "set"), ("items", "items")])
 @pytest.mark.parametrize(
     "options", [{}, {"format": "jsonl"}, {"for_excel": True}, {"format": "xlsx"}], ids=str

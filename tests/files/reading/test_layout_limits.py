@@ -49,6 +49,7 @@ def test_from_toml_rejects_an_overlong_number():
         Layout.from_toml("heading_row = " + "1" * 5_000)
 
 
+@pytest.mark.slow
 def test_layout_with_the_most_columns_and_statuses_loads(tmp_path):
     ignored = [f"x{number} " + "[{.'#" * 200 for number in range(996)]
     statuses = {f"step {number} " + "." * 40: "sold" for number in range(1_000)}

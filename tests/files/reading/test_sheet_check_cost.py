@@ -50,6 +50,7 @@ def test_one_figure_that_seems_current_does_not_end_the_check(shop):
         load(shop, dict.fromkeys(CUPS, 30) | {"CUP-0": 25})
 
 
+@pytest.mark.slow
 def test_single_sale_is_found_behind_many_other_movements(shop):
     shop.ship({"CUP-29": 1})
     shop.execute([calls.receive({"A": 1})] * 400)

@@ -235,6 +235,7 @@ def test_unterminated_json_object_is_rejected(tmp_path: Path) -> None:
 # --- spreadsheets -----------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_workbook_sheet_is_detected_or_selected(tmp_path: Path) -> None:
     openpyxl = pytest.importorskip("openpyxl")
     pytest.importorskip("python_calamine")

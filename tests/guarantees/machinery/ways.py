@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from support.sweeps import sweep
 
 ASYNC_CLIENTS = ("asyncio", "trio", "shared-log")
 """`distinv.InventoryClient`. For "shared-log", it runs on asyncio, and the servers elect nobody."""
@@ -38,4 +39,9 @@ on_one_server = pytest.mark.parametrize("server_count", [1], ids=["one server"])
 
 def through(*ways: str) -> pytest.MarkDecorator:
     """Run a test only through these ways in. Without this mark, it runs through all of them."""
-    return pytest.mark.parametrize("way", ways)
+    return pytest.mark.parametrize("way", cases_of(ways))
+
+
+def cases_of(ways: tuple[str, ...]) -> list[object]:
+    """Mark the ways in as slow, except the store and the first cluster."""
+    return sweep(ways, default=2 if ways[0] == "store" else 1)

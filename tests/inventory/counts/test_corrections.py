@@ -35,12 +35,14 @@ def stocked(store: CheckedStore) -> CheckedStore:
     return store
 
 
+@pytest.mark.slow
 def test_reversing_a_mistyped_count_restores_the_count_before_it(stocked: CheckedStore) -> None:
     counted(stocked, 8)
     assert stocked.reverse(counted(stocked, 80).seq).levels[0].on_hand == 8
     assert stocked.ship({"MUG": 2}, occurred_at=LONG_AGO).levels[0].on_hand == 8
 
 
+@pytest.mark.slow
 def test_count_that_is_older_than_the_last_one_is_superseded(stocked: CheckedStore) -> None:
     counted(stocked, 7)
     assert [line.counted for line in counted(stocked, 10, occurred_at=LONG_AGO).superseded] == [10]
@@ -55,6 +57,7 @@ def test_nothing_can_be_added_to_a_superseded_line(stocked: CheckedStore) -> Non
         stocked.record_count(count, {"MUG": 1}, add=True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("reason", "on_hand"), [(None, 7), ("correction", 7), ("refund", 10)])
 def test_reason_tells_whether_a_counted_sale_comes_back(stocked, reason, on_hand) -> None:
     sale = stocked.purchase({"MUG": 3})

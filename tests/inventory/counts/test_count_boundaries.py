@@ -221,6 +221,7 @@ def test_open_line_applies_again_when_what_superseded_it_is_reversed():
 # --- counts from before an upgrade ------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("order", list(permutations(range(3))), ids=str)
 def test_withdrawing_counts_of_protocol_3_leaves_the_latest_remaining_one(order):
     shop = History(protocol=3)

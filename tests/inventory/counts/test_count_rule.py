@@ -141,6 +141,7 @@ def test_count_is_rejected_across_a_change_of_unit(shop, count):
         count(25, then)
 
 
+@pytest.mark.slow
 def test_count_reads_only_the_history_after_its_time_and_within_a_budget(shop, count, monkeypatch):
     monkeypatch.setattr(timeline, "BUDGET", 500)
     long_ago = shop.moment()
@@ -220,6 +221,7 @@ def test_movement_between_two_counts_of_one_command_is_not_lost(shop, count):
         shop.reverse(undo)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_back_dated", [False, True])
 def test_later_of_two_counts_in_one_command_wins_in_any_order_of_applying(shop, is_back_dated):
     for kinds, order in product(product(["sheet", "set"], repeat=2), permutations([5, 7, 99])):
@@ -316,6 +318,7 @@ def test_command_pays_only_once_for_reading_its_own_operations(shop, monkeypatch
     assert {level.on_hand for level in shop.execute(steps).levels} == {6}
 
 
+@pytest.mark.slow
 def test_restoring_allowances_is_within_the_budget(shop, monkeypatch):
     lines = dict.fromkeys(map(str, range(40)), 1)
     shop.execute([*map(calls.put_item, lines), calls.receive(lines)])
@@ -452,6 +455,7 @@ def drift_after_reversing_everything(shop, seed):
     return mugs_in(shop) - before
 
 
+@pytest.mark.slow
 def test_reversing_the_rest_of_every_booking_restores_the_level(shop):
     drifts = set()
     for seed in [*range(20), 81, 281, 763, 811, 1451]:
@@ -507,6 +511,7 @@ def test_partial_reversal_reaches_the_sale_through_a_series_of_reversals(shop):
     assert mugs_in(shop) == 20
 
 
+@pytest.mark.slow
 def test_renaming_an_item_does_not_make_its_history_more_expensive(shop, count, monkeypatch):
     monkeypatch.setattr(timeline, "BUDGET", 1_500)
     morning = shop.moment()
@@ -541,6 +546,7 @@ def apply_after_upgrade(steps_of):
     return result
 
 
+@pytest.mark.slow
 def test_back_dated_line_of_protocol_3_keeps_later_sales_or_is_rejected(monkeypatch):
     def steps(morning):
         sales = [calls.purchase({"MUG": 1})] * 5

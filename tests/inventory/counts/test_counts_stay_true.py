@@ -292,6 +292,7 @@ def test_commitments_are_blamed_only_if_there_are_some(shop: CheckedStore) -> No
         counted(shop, B=3)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "change",
     [

@@ -45,6 +45,7 @@ def restart(shop):
     shop.machine = StateMachine(shop.machine.path)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", [3, 4, 5])
 @pytest.mark.parametrize("is_stocktake", [False, True])
 def test_count_is_reversed_after_a_long_history(small_budget, protocol, is_stocktake):
@@ -61,6 +62,7 @@ def test_count_is_reversed_after_a_long_history(small_budget, protocol, is_stock
     assert shop.mugs() == 5
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", [3, 4, 5])
 def test_counts_are_reversed_one_after_the_other(small_budget, protocol):
     shop = History(protocol)
@@ -158,6 +160,7 @@ def scanned_seqs(monkeypatch):
     return seqs
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", [3, 4])
 @pytest.mark.parametrize(("limit", "scanned"), [(1_000, 91), (20, 20)])
 def test_scan_ends_at_the_count_or_its_limit(monkeypatch, scanned_seqs, protocol, limit, scanned):
@@ -171,6 +174,7 @@ def test_scan_ends_at_the_count_or_its_limit(monkeypatch, scanned_seqs, protocol
     assert (shop.mugs(), len(scanned_seqs)) == (10, scanned)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("limit", [90, 91])
 def test_restarts_do_not_move_the_limit_of_the_scan(tmp_path, monkeypatch, small_budget, limit):
     monkeypatch.setattr(landmarks, "UNINDEXED_MAX", limit)
@@ -232,6 +236,7 @@ class RandomHistory(History):
             self.stocktake_id = self.open_stocktake()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", sweep(range(12), default=3))
 def test_skips_give_the_results_of_the_full_walk_on_every_replica(seed, monkeypatch):
     monkeypatch.setattr(landmark_index, "SCANNED_ROWS", 3)

@@ -69,6 +69,7 @@ def fail():
     raise Unavailable
 
 
+@pytest.mark.slow
 def test_sheet_is_split_between_items(shop):
     lines = record(shop, [Line(sku, shelf) for shelf in (20, 5) for sku in SKUS])
     assert [(line.sku, line.variance) for line in lines] == [(sku, -5) for sku in SKUS]
@@ -76,6 +77,7 @@ def test_sheet_is_split_between_items(shop):
     assert shop.stock(SKUS) == [15] * 8
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("budget", [400, timeline.BUDGET])
 @pytest.mark.parametrize("number", [3, 6, 10])
 @pytest.mark.parametrize(("add", "key"), [(False, None), (True, "k" * 128)])
@@ -97,6 +99,7 @@ def test_repetition_finishes_an_interrupted_sheet(shop, monkeypatch, add, key, n
         assert (receipt.idempotency_key, receipt.seq) == (key, shop.get_count(1).version)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("number", [2, 4, 7])
 @pytest.mark.parametrize(("other_key", "total"), [("k", 25), ("other", 50)])
 def test_concurrent_equal_sheets_count_once_per_key(shop, monkeypatch, number, other_key, total):
@@ -170,6 +173,7 @@ def anyio_backend():
     return jumping_clock("asyncio")
 
 
+@pytest.mark.slow
 @pytest.mark.anyio
 async def test_sheets_on_a_cluster_with_and_without_the_right_to_read(monkeypatch):
     key = new_key()

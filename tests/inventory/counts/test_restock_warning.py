@@ -27,6 +27,7 @@ def test_store_warns_only_for_a_plain_reverse_of_a_sale(caplog, mistake, reason,
     assert ("did not restock 'MUG'" in caplog.text) == warns
 
 
+@pytest.mark.slow
 @pytest.mark.anyio
 async def test_client_warning_names_the_call_that_restocks(caplog):
     async with MemoryCluster() as cluster, cluster.client() as client:

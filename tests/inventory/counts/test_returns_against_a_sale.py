@@ -41,6 +41,7 @@ def test_excess_return_is_rejected_as_a_whole(shop: CheckedStore) -> None:
     assert rejection.value.shortages == (Shortage("A", "main", 2, 1), Shortage("C", "main", 1, 0))
 
 
+@pytest.mark.slow
 def test_returns_are_remembered_months_later_and_after_a_restart(tmp_path: Path) -> None:
     with CheckedStore(str(tmp_path / "store")) as store:
         store.put_item("A")

@@ -9,6 +9,7 @@ from distinv.api import calls
 from distinv.errors import AlreadyExists, InsufficientStock, InvalidRequest, NotFound
 
 
+@pytest.mark.slow
 def test_reverse_undoes_every_kind_of_movement(shop: CheckedStore) -> None:
     before = shop.digest().value
     moves = [

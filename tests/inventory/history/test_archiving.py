@@ -119,6 +119,7 @@ def test_archived_things_are_gone_before_their_rows_are(shop: CheckedStore) -> N
         assert count(shop.machine, table) == 0
 
 
+@pytest.mark.slow
 def test_open_things_keep_working_and_ids_are_not_reused(shop: CheckedStore) -> None:
     shop.set_thresholds("A", reorder_point=3)
     shop.put_item("C", unit="kg")
@@ -159,6 +160,7 @@ def test_live_keys_prevent_archiving(shop: CheckedStore) -> None:
     assert not shop.ship({"A": 1}, idempotency_key="k").replayed
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fields", [{"fingerprint": 1}, {"after_seq": 1}, {"seq": 99}])
 def test_file_of_another_history_is_rejected(shop: CheckedStore, fields: dict[str, int]) -> None:
     shop.now.now_us += WEEK_US
@@ -185,6 +187,7 @@ def test_archiving_does_not_hide_earlier_damage(shop: CheckedStore) -> None:
     assert any("replaying the ledger gives" in each for each in shop.machine.problems())
 
 
+@pytest.mark.slow
 def test_readers_before_the_horizon_are_told_and_others_continue(shop: CheckedStore) -> None:
     early_mark, early = shop.machine.ledger_end(), next(shop.watch(after=shop.seq - 1))
     last = shop.ship({"A": 1})
@@ -206,6 +209,7 @@ def test_readers_before_the_horizon_are_told_and_others_continue(shop: CheckedSt
     assert next(shop.watch(after=raised.value.oldest_token)).seq > last.seq
 
 
+@pytest.mark.slow
 def test_protocol_2_watch_stops_before_the_horizon_and_skips_the_command(
     shop: CheckedStore,
 ) -> None:
@@ -283,6 +287,7 @@ def test_credential_limited_to_locations_cannot_archive(shop: CheckedStore) -> N
     assert "history of all locations" in shop.machine.check_command_access(command, limited)
 
 
+@pytest.mark.slow
 def test_reservations_are_found_by_reference_without_a_scan() -> None:
     """This holds during the removal, and however many reservations were open at the horizon."""
     with CheckedStore(":memory:", Limits(page_scan_rows=16)) as store:
@@ -349,6 +354,7 @@ def test_longer_retention_does_not_revive_a_stored_key_of_an_archived_command() 
     assert (again.replayed, log.machine.problems()) == (False, [])
 
 
+@pytest.mark.slow
 def test_reference_index_loses_only_the_archived_entries() -> None:
     log = Log(limits=SMALL)
     log.append(ClusterSettings(3, encode_limits(SMALL, 3)))

@@ -31,6 +31,7 @@ def test_export_writes_on_hand_levels_and_summary(shop: CheckedStore, tmp_path: 
     assert sorted(each.name for each in tmp_path.iterdir()) == ["stock.csv", "stock.csv.json"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("format", ["csv", "jsonl"])
 def test_export_import_round_trip_is_byte_identical(tmp_path: Path, format: Any) -> None:
     one, two = CheckedStore(), CheckedStore()
@@ -116,6 +117,7 @@ def test_export_rejects_path_without_file_name(shop: CheckedStore, path: str) ->
         shop.export(path)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("grams", [1_125, 25_000])
 def test_xlsx_export_keeps_text_and_can_be_imported(tmp_path: Path, grams: int) -> None:
     codes = ["00417", "1E5", "<r>&</r>", "=1+1", "MAR-12"]
@@ -143,6 +145,7 @@ FOR_SPREADSHEETS = pytest.mark.parametrize(
 )
 
 
+@pytest.mark.slow
 @FOR_SPREADSHEETS
 def test_export_keeps_long_non_ascii_attributes(tmp_path: Path, options: Any) -> None:
     attributes = {"description": "ж" * 8_000}
@@ -155,6 +158,7 @@ def test_export_keeps_long_non_ascii_attributes(tmp_path: Path, options: Any) ->
         assert new.get_item("MUG").attributes == attributes
 
 
+@pytest.mark.slow
 @FOR_SPREADSHEETS
 def test_export_rejects_oversized_cell_and_keeps_old_files(
     shop: CheckedStore, tmp_path: Path, options: Any
@@ -190,6 +194,7 @@ def test_write_rows_checks_the_status_of_xlsxwriter(tmp_path: Path) -> None:
         writing.write_rows(tmp_path / "t.xlsx", "xlsx", ("sku", "note"), [("A", "x" * 40_000)])
 
 
+@pytest.mark.slow
 @FOR_SPREADSHEETS
 def test_export_keeps_every_digit_of_large_quantities(tmp_path: Path, options: Any) -> None:
     path = tmp_path / "stock"
@@ -250,6 +255,7 @@ def test_concurrent_exports_to_one_path_do_not_mix(
     assert path.read_text() == '"sku","location","on_hand"\n"A","main",10\n"B","main",5\n'
 
 
+@pytest.mark.slow
 def test_exported_workbook_is_imported_literally(tmp_path: Path) -> None:
     texts = [" A", "A", "a", "'1", '="7"', "N/A", "two\nlines "]
     with InventoryStore() as old, InventoryStore() as new:

@@ -82,6 +82,7 @@ def test_both_seqs_of_a_period_have_their_times(store, tmp_path, until):
     assert (period.since, period.until) == (NOW, NOW)
 
 
+@pytest.mark.slow
 def test_year_warning_has_the_time_of_the_command(store):
     while store.receive({"FLOUR": 1}).seq < 2000:
         pass

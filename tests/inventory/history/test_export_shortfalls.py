@@ -48,6 +48,7 @@ def test_levels_have_the_column_only_while_one_is_short(shop, tmp_path):
     assert shop.export(path, at=short.seq).digest == short.digest
 
 
+@pytest.mark.slow
 @pytest.mark.every_case
 @pytest.mark.parametrize("has_layout", [False, True])
 @pytest.mark.parametrize("name", ["plain.csv", "excel.csv", "levels.jsonl", "levels.xlsx"])

@@ -14,6 +14,7 @@ from distinv.inventory.protocol.outcomes import Accepted
 CHANGES = [calls.delete_item("OIL"), *[calls.put_item("OIL", scale=scale) for scale in (1, 2, 3)]]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_archived", [False, True])
 @pytest.mark.parametrize("length", [1, 2, 3, 4])
 def test_scale_before_a_command(length, is_archived):

@@ -32,6 +32,7 @@ def test_counts_begin_at_the_salvage(shop):
     assert shop.mugs() == 4
 
 
+@pytest.mark.slow
 def test_nothing_is_reversed_if_the_record_of_earlier_reversals_is_incomplete(shop):
     lost = shop.run(reverse(shop.run(receive(1))))
     sale = shop.run(sell(2))
@@ -41,6 +42,7 @@ def test_nothing_is_reversed_if_the_record_of_earlier_reversals_is_incomplete(sh
     assert shop.mugs() == 8
 
 
+@pytest.mark.slow
 def test_archive_across_a_salvage_replays_only_what_followed_it(shop):
     lost = shop.run(receive(1))
     shop.run(sell(2), calls.reserve({"MUG": 1}, ttl=60))

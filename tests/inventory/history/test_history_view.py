@@ -96,6 +96,7 @@ def test_commands_in_rejects_an_unreadable_row():
         commands_in(History(2, 0, 0, (2, 0), (HistoryRow(2, 0, 1, "", b"\xc1"),)), 2)
 
 
+@pytest.mark.slow
 @pytest.mark.anyio
 @pytest.mark.parametrize("is_current_old", [False, True])
 async def test_supports_follows_the_server_that_answers(monkeypatch, is_current_old):

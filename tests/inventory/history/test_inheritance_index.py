@@ -141,6 +141,7 @@ def test_damaged_index_fails_a_page_but_no_undo(history):
     assert seqs_of(history) == seqs
 
 
+@pytest.mark.slow
 def test_salvaged_store_indexes_its_reversals_again(history):
     seqs = undo_chain(history)
     before = rows(history)
@@ -150,6 +151,7 @@ def test_salvaged_store_indexes_its_reversals_again(history):
     assert rows(history) == before
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("unit", "lost_rows", "is_reversible"),
     [
@@ -183,6 +185,7 @@ def test_standalone_command_takes_one_step_of_the_backfill(history, monkeypatch)
         assert missing_from(store) == before + 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("steps", [8, 20])
 def test_rewinding_cuts_the_index_and_its_backfill(history, monkeypatch, steps):
     monkeypatch.setattr(inheritance_index, "STEP_COST", 1)

@@ -54,6 +54,7 @@ def filled(limits: Limits | None = None) -> InventoryStore:
     return store
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("newest_first", [False, True])
 @pytest.mark.parametrize(
     "filters",
@@ -104,6 +105,7 @@ def test_reading_the_ledger_after_a_seq_skips_all_of_its_lines() -> None:
         assert {entry.seq for entry in store.ledger(after=4, newest_first=True)} == {3}
 
 
+@pytest.mark.slow
 def test_ledger_can_be_filtered_by_start_time() -> None:
     with filled() as store:
         whole = all_pages(store)
@@ -114,6 +116,7 @@ def test_ledger_can_be_filtered_by_start_time() -> None:
         assert all_pages(store, since=whole[-1].at + timedelta(microseconds=1)) == []
 
 
+@pytest.mark.slow
 def test_ledger_page_scans_a_bounded_number_of_rows() -> None:
     with filled() as unbounded, filled(Limits(page_scan_rows=4)) as store:
         assert len(store.ledger(reference="doc-3", location="back")) < 10
@@ -147,6 +150,7 @@ def test_ledger_actor_is_the_session_name() -> None:
     assert [entry.actor for entry in page] == ["till-1", "till-2"]
 
 
+@pytest.mark.slow
 @settings(max_examples=20)
 @given(st.lists(st.tuples(st.sampled_from("AB"), st.integers(1, 9)), min_size=1, max_size=12))
 def test_ledger_entries_have_running_balances(moves: list[tuple[str, int]]) -> None:

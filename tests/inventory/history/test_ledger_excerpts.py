@@ -29,6 +29,7 @@ def watching_blocks():
     return patch.object(ledger_blocks, "inflate", side_effect=ledger_blocks.inflate)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("newest_first", [False, True])
 def test_entries_and_cursors_of_a_sku_are_those_of_the_whole_ledger(newest_first):
     with InventoryStore() as store:
@@ -52,6 +53,7 @@ def test_entries_and_cursors_of_a_sku_are_those_of_the_whole_ledger(newest_first
             assert [page.next for page in found[:-1]] == [page.next for page in expected[:-1]]
 
 
+@pytest.mark.slow
 def test_listing_reads_a_booking_once_per_section_even_if_it_exceeds_the_cache(monkeypatch):
     monkeypatch.setattr(ledger_lines, "_SECTIONS_CACHED_BYTES", 50_000)
     with InventoryStore(limits=Limits(page_scan_rows=2_000, ledger_block_rows=1)) as store:
@@ -63,6 +65,7 @@ def test_listing_reads_a_booking_once_per_section_even_if_it_exceeds_the_cache(m
         assert inflate.call_count <= 2 * 3
 
 
+@pytest.mark.slow
 def test_mass_expiry_does_not_use_up_the_budget_of_every_page():
     now_us = 10**15
     with InventoryStore(limits=Limits(page_scan_rows=1_000), clock=lambda: now_us) as store:
@@ -76,6 +79,7 @@ def test_mass_expiry_does_not_use_up_the_budget_of_every_page():
         assert {level.reserved for level in store.iter_levels(at=seq)} == {1}
 
 
+@pytest.mark.slow
 def test_histories_share_the_bookings_that_they_read():
     with InventoryStore(limits=Limits(ledger_block_rows=1)) as store:
         skus = catalog(store, 600)
@@ -86,6 +90,7 @@ def test_histories_share_the_bookings_that_they_read():
         assert inflate.call_count == 3
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("cached_bytes", [0, 100_000])
 @pytest.mark.parametrize("newest_first", [False, True])
 def test_long_history_is_whole_with_or_without_a_kept_walk(monkeypatch, cached_bytes, newest_first):
@@ -106,6 +111,7 @@ def test_long_history_is_whole_with_or_without_a_kept_walk(monkeypatch, cached_b
         assert found == sorted(expected, reverse=newest_first)
 
 
+@pytest.mark.slow
 def test_history_that_exceeds_a_page_does_not_scan_the_whole_ledger():
     with InventoryStore(limits=Limits(page_scan_rows=100, ledger_block_rows=4)) as store:
         catalog(store, 2)
@@ -116,6 +122,7 @@ def test_history_that_exceeds_a_page_does_not_scan_the_whole_ledger():
         assert inflate.call_count < 100
 
 
+@pytest.mark.slow
 def test_single_page_starts_a_history_of_many_scattered_entries():
     with InventoryStore(limits=Limits(page_scan_rows=400, ledger_block_rows=1)) as store:
         catalog(store, 2)

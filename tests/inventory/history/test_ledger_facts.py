@@ -124,6 +124,7 @@ def test_reversal_keeps_its_own_reference_and_inherits_by_level():
     assert found == [("C", -1), ("A", -4), ("B", -7)]
 
 
+@pytest.mark.slow
 def test_page_of_a_frequent_reference_reads_little_of_its_index(monkeypatch):
     history = stocked()
     seqs = [history.run(receive(1, reference="till")) for _ in range(600)]
@@ -163,6 +164,7 @@ def test_frequent_reference_finds_later_undos(protocol):
     assert len(ledger(history, reference="other")) == 16
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("table", ["reversals", "partial_reversals"])
 @pytest.mark.parametrize("damage", ["UPDATE {} SET by_seq = by_seq + 4096", "DELETE FROM {}"])
 @pytest.mark.parametrize("gap", [0, 20])
@@ -247,6 +249,7 @@ def test_order_import_ignores_undone_delivery_with_its_number(tmp_path):
             assert store.available("MUG") == 8
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(10))
 def test_random_histories_have_the_same_facts_in_every_listing(seed, monkeypatch):
     monkeypatch.setattr(ledger_facts, "_HISTORY_ENTRIES_MAX", 3)
@@ -301,6 +304,7 @@ def recorded_calls(monkeypatch, owner, name):
     return recorded
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("newest_first", [False, True])
 def test_pages_of_a_scattered_reference_look_up_each_command_once(monkeypatch, newest_first):
     history = stocked(4)
@@ -327,6 +331,7 @@ def test_newest_page_of_a_frequent_reference_skips_its_older_commands(monkeypatc
     assert {seq for _, seqs in lookups for seq in seqs} == set(sales[:4])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(6))
 def test_pages_of_a_reference_stay_right_while_the_ledger_changes(seed, monkeypatch):
     monkeypatch.setattr(ledger_references, "_SCANNED_AT_ONCE", 3 + seed)

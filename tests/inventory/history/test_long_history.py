@@ -249,6 +249,7 @@ def test_keys_move_through_the_tiers_until_they_expire(
     assert shop.machine.problems() == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [2, 3, 64, 67, 200])
 def test_keys_of_one_entry_are_checked_against_the_index_and_each_other(
     shop: KeyedSalesLog, size: int
@@ -298,6 +299,7 @@ def test_reference_of_many_operations_is_indexed_once(shop: KeyedSalesLog) -> No
     assert len(seqs(shop.machine, reference="big")) == 50
 
 
+@pytest.mark.slow
 def test_commands_with_many_references_do_not_overfill_the_buffer() -> None:
     shop = KeyedSalesLog(":memory:", evolve(SMALL, index_step_rows=2))
     for command in range(20):
@@ -338,6 +340,7 @@ def test_key_index_keeps_all_keys_when_a_full_range_of_buckets_grows(
         assert all(list(keys.newest_first(key)) == [int(key)] for key in hashes)
 
 
+@pytest.mark.slow
 def test_checking_the_references_reads_each_run_once(shop: KeyedSalesLog) -> None:
     database = shop.machine._database
     index, stored = ledger_index.ReferenceIndex(database), range(10, 5_000, 2)

@@ -54,6 +54,7 @@ def test_change_without_stock_needs_the_earlier_history(shop, exported):
         exported()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("before_upgrade", "after_upgrade"),
     [

@@ -52,6 +52,7 @@ def check_listings_agree(history):
     assert to_json(watched(history)) == entries
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", [3, 5, 6])
 @pytest.mark.parametrize(("call", "cause"), MOVEMENTS)
 def test_movement_and_its_undos_have_the_cause_of_its_reason(protocol, call, cause):

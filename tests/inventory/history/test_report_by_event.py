@@ -183,6 +183,7 @@ def stock_in(rows, column):
     return Counter({(row["sku"], row["location"]): row.get(column, 0) for row in rows})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(12))
 def test_late_and_corrected_history_has_the_report_of_the_punctual_one(
     shop, report, seed, monkeypatch
@@ -205,6 +206,7 @@ def test_late_and_corrected_history_has_the_report_of_the_punctual_one(
     assert closing == {key: level.on_hand for key, level in shop.stock().items()}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(12))
 def test_archiving_keeps_the_figures_or_refuses(shop, report, seed):
     random = Random(seed)
@@ -388,6 +390,7 @@ def test_stock_that_only_the_archive_can_tell_is_refused(shop, report):
     assert report(shop, since=since + TICK) == row(opening=80, closing=80)
 
 
+@pytest.mark.slow
 def test_period_after_a_salvage_needs_no_earlier_history(report, tmp_path):
     history = History(path=tmp_path / "store")
     lost = history.run(calls.receive({"MUG": 5}))

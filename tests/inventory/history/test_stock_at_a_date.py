@@ -104,6 +104,7 @@ class History:
             assert shop.level(*key, at=at) == stock.get(key, Level(*key, 0)), at
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("seed", "scan_rows"), [(1, 20_000), (2, 20_000), (8, 150)])
 def test_levels_match_the_snapshots_of_a_random_history(seed: int, scan_rows: int) -> None:
     with PastStockStore(page_scan_rows=scan_rows) as shop:
@@ -120,6 +121,7 @@ def test_levels_match_the_snapshots_of_a_random_history(seed: int, scan_rows: in
         assert shop.machine.problems() == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("seed", "scan_rows"), [(4, 20_000), (5, 150)])
 def test_history_from_protocol_2_has_exact_on_hand_quantities(seed: int, scan_rows: int) -> None:
     def check_old_history() -> None:
@@ -148,6 +150,7 @@ def test_history_from_protocol_2_has_exact_on_hand_quantities(seed: int, scan_ro
         assert shop.machine.problems() == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("protocol", "scan_rows"), [(3, 20_000), (3, 30), (2, 30)])
 def test_ledger_until_is_a_prefix_of_the_ledger(protocol: int, scan_rows: int) -> None:
     with PastStockStore(protocol=protocol, page_scan_rows=scan_rows) as shop:
@@ -253,6 +256,7 @@ def test_expiry_right_after_the_horizon_leads_to_the_opening_balance(shop: PastS
         assert shop.level("A", at=seq) == Level("A", "main", 5, 2, 0, seq)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("others", range(1, 1 + 2 * SMALL.ledger_block_rows))
 def test_removed_rows_are_not_read_from_a_cached_block(shop: PastStockStore, others: int) -> None:
     """The block has the reservation, but not its expiry. `others` shifts the block boundaries."""
@@ -266,6 +270,7 @@ def test_removed_rows_are_not_read_from_a_cached_block(shop: PastStockStore, oth
         assert shop.level("A", at=seq) == Level("A", "main", 5, 0, 0, version)
 
 
+@pytest.mark.slow
 def test_seq_that_a_restore_lost_is_rejected(shop: PastStockStore, tmp_path: Path) -> None:
     seq = shop.receive({"A": 5}).seq
     shop.machine.skip_numbers(shop.now.now_us)
@@ -360,6 +365,7 @@ def test_items_cannot_be_exported_at_a_date(shop: PastStockStore, tmp_path: Path
 # --- bounded work ---------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", [2, 3])
 def test_search_skips_to_a_sample_or_continues_in_further_requests(protocol: int) -> None:
     with PastStockStore(protocol=protocol, page_scan_rows=2_000) as shop:
@@ -370,6 +376,7 @@ def test_search_skips_to_a_sample_or_continues_in_further_requests(protocol: int
         assert (shop.requests == 1) == (protocol == 3)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("protocol", "scan_rows"), [(2, 100), (3, 20_000)])
 @pytest.mark.parametrize("newest_first", [False, True])
 def test_ledger_does_not_read_all_later_entries_of_a_sku(
@@ -393,6 +400,7 @@ def test_one_seq_in_32_is_sampled_whatever_the_period_of_the_workload() -> None:
             assert {seq % period for seq in sampled} == set(range(period))
 
 
+@pytest.mark.slow
 def test_verify_finds_missing_samples(tmp_path: Path) -> None:
     with PastStockStore(str(tmp_path / "store")) as shop:
         for _ in range(70):

@@ -159,6 +159,7 @@ class Bookkeeper:
         return merged
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shop", [4, 5], indirect=True)
 @pytest.mark.parametrize("seed", range(6))
 def test_every_column_matches_independent_books(shop, report, seed, monkeypatch):
@@ -191,6 +192,7 @@ def test_period_includes_both_ends_by_booking_time(shop, report):
     assert report(until=at.replace(year=1960)) == []
 
 
+@pytest.mark.slow
 def test_imported_cancellation_lowers_sales_and_return_does_not(shop, report, tmp_path):
     shop.receive({"A": 10})
     path = tmp_path / "orders.csv"
@@ -243,6 +245,7 @@ def test_reused_sku_does_not_change_a_closed_period(
     assert report(until=sale.seq - 1) == [{**tea, "received": 25, "closing": 25}]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 def test_later_changes_of_the_catalog_keep_every_scale(shop, report, seed):
     random = Random(seed)
@@ -402,6 +405,7 @@ def test_many_levels_are_not_searched_one_by_one(shop, tmp_path, what):
     assert prefixes == {stock.NO_SKU, "S0"}
 
 
+@pytest.mark.slow
 def test_long_later_history_of_few_levels_is_not_read(shop, report, monkeypatch):
     monkeypatch.setattr(paging, "PAGE_ROWS", 5)
     for _ in range(200):
@@ -427,6 +431,7 @@ def test_archived_history_is_rejected_where_it_is_needed(shop, report):
     assert row == {**rows[0], "unknown": 3, "closing": 10, "unknown_entries": 2}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("dated_by", ["booking", "event"])
 @pytest.mark.parametrize("reason", [None, "found", "cancelled"])
 def test_reversal_of_an_archived_write_off_is_marked(shop, report, tmp_path, reason, dated_by):
@@ -501,6 +506,7 @@ def test_correction_needs_facts_from_the_history_or_the_ledger(shop, report, mon
         report()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("answered", range(1, 8))
 def test_archiving_during_the_report_leaves_no_file(shop, report, tmp_path, monkeypatch, answered):
     monkeypatch.setattr(paging, "PAGE_ROWS", 2)

@@ -55,6 +55,7 @@ def busy(shop: CheckedStore) -> CheckedStore:
     return shop
 
 
+@pytest.mark.slow
 def test_watch_reports_one_change_per_command_and_signal(busy: CheckedStore) -> None:
     reported = [(change.kind, change.reference) for change in changes(busy, after=6)]
     assert reported == [
@@ -75,6 +76,7 @@ def test_watch_reports_one_change_per_command_and_signal(busy: CheckedStore) -> 
     ]
 
 
+@pytest.mark.slow
 def test_levels_can_be_rebuilt_from_watch_changes(busy: CheckedStore) -> None:
     levels = {}
     for change in changes(busy):
@@ -85,6 +87,7 @@ def test_levels_can_be_rebuilt_from_watch_changes(busy: CheckedStore) -> None:
     }
 
 
+@pytest.mark.slow
 def test_watch_resumes_from_every_token(busy: CheckedStore) -> None:
     whole = changes(busy)
     for at, change in enumerate(whole, 1):
@@ -95,6 +98,7 @@ def test_watch_resumes_from_every_token(busy: CheckedStore) -> None:
     assert [change.kind for change in changes(busy, after=end.token)] == ["ship"]
 
 
+@pytest.mark.slow
 def test_watch_reads_both_written_and_buffered_rows(busy: CheckedStore) -> None:
     whole = changes(busy)
     for write in (busy.machine.flush, busy.machine.state_digest):
@@ -104,6 +108,7 @@ def test_watch_reads_both_written_and_buffered_rows(busy: CheckedStore) -> None:
         assert changes(busy, after=whole[5].token)[: len(whole) - 6] == whole[6:]
 
 
+@pytest.mark.slow
 def test_watch_event_includes_the_record_that_changed(busy: CheckedStore) -> None:
     about = {change.kind: change.subject for change in changes(busy)}
     assert isinstance(about["put_item"], Item)
@@ -115,6 +120,7 @@ def test_watch_event_includes_the_record_that_changed(busy: CheckedStore) -> Non
     assert about["execute"] is None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("options", "passes"),
     [
@@ -134,6 +140,7 @@ def test_watch_filters_by_prefix_and_location(
     assert found
 
 
+@pytest.mark.slow
 def test_watch_filters_by_kind(busy: CheckedStore) -> None:
     assert {change.kind for change in changes(busy, kinds="transfer")} == {"transfer"}
     assert {change.kind for change in changes(busy, kinds=["ship", "expire"])} == {
@@ -174,6 +181,7 @@ def test_watch_that_falls_too_far_behind_raises_with_the_oldest_token() -> None:
         assert len(changes(store, after=caught.value.oldest_token)) == 3
 
 
+@pytest.mark.slow
 def test_watch_from_a_future_seq_is_rejected(busy: CheckedStore) -> None:
     """Otherwise the watch could wait silently forever."""
     with pytest.raises(InvalidRequest, match=f"{busy.seq + 1} does not exist.* is {busy.seq}"):
@@ -194,6 +202,7 @@ def test_watch_token_from_another_cluster_is_rejected() -> None:
         follow(log.machine, after=token)
 
 
+@pytest.mark.slow
 def test_watch_resumes_after_the_store_is_reopened(tmp_path: Path) -> None:
     with CheckedStore(str(tmp_path / "store.db")) as store:
         store.put_item("A")

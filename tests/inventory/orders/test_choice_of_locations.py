@@ -54,6 +54,7 @@ def take(request: pytest.FixtureRequest, chain: CheckedStore) -> Any:
     return order
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("lines", "options", "expected"),
     [
@@ -97,6 +98,7 @@ def test_shortage_names_what_the_order_could_have_had(
     assert (shortage.sku, shortage.requested, shortage.available) == ("A", quantity, available)
 
 
+@pytest.mark.slow
 def test_location_that_is_not_sellable_is_skipped(chain: CheckedStore, take: Any) -> None:
     chain.put_location("berlin", sellable=False)
     assert take({"A": 1}, locations=BOTH) == {"A hamburg": 1}
@@ -137,6 +139,7 @@ def test_credential_must_allow_every_listed_location(chain: CheckedStore, build:
     assert check(command, make_claims("till", "sell", locations=BOTH)) == ""
 
 
+@pytest.mark.slow
 def test_replay_returns_the_first_allocation(chain: CheckedStore) -> None:
     order = chain.reserve({"A": 11}, locations=BOTH, idempotency_key="order")
     sale = chain.ship({"A": 12}, locations=BOTH, idempotency_key="sale")

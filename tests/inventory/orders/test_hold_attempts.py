@@ -290,6 +290,7 @@ def test_repeated_commits_outlast_a_restart_and_their_limit(tmp_path, monkeypatc
         assert list(store.iter_reservations("committed")) == repeated
 
 
+@pytest.mark.slow
 def test_commits_before_protocol_4_are_unknown_on_every_server(tmp_path):
     log, numbers = Log(), count(1)
     session = log.open()
@@ -340,6 +341,7 @@ def test_if_held_cannot_release_a_part():
         calls.release(1, VASE, if_held=True)
 
 
+@pytest.mark.slow
 @pytest.mark.anyio
 @pytest.mark.parametrize("upgraded", [True, False])
 async def test_cancelled_block_on_partitions(upgraded, monkeypatch):

@@ -165,6 +165,7 @@ def test_block_leaves_the_commit_of_a_thread_that_it_started(request, servers, k
     assert store.get_reservation(cart).state == "committed"
 
 
+@pytest.mark.slow
 @pytest.mark.anyio
 async def test_block_releases_its_own_commit_but_not_that_of_a_child_task():
     async def checkout(in_child):

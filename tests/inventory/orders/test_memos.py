@@ -58,6 +58,7 @@ def test_set_memo_is_an_amendment_that_changes_only_the_version():
         assert store.level("MUG") == level
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("end", [calls.fulfill, calls.release])
 def test_memo_survives_every_change_and_a_restart(log, end):
     log.run(with_memo(calls.backorder({"MUG": 2})))
@@ -122,6 +123,7 @@ def test_memo_of_an_open_reservation_outlives_the_archive_and_a_snapshot(log, tm
     assert memos(log, reference="order") == {2: b"memo"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("until", "expected"), [(None, b"later"), (2, b"memo")])
 def test_restore_gives_the_memo_of_its_time(tmp_path, until, expected):
     with InventoryStore(tmp_path / "store") as store:
@@ -156,6 +158,7 @@ def test_memo_leaves_room_to_end_its_reservation(log):
     log.run(calls.fulfill(1, {"MUG": 1}))
 
 
+@pytest.mark.slow
 def test_signals_and_pages_with_large_memos_fit_into_messages(log):
     count = LIMITS.message_bytes // MEMO_BYTES + 1
     for _ in range(count):
@@ -184,6 +187,7 @@ def test_memo_needs_the_right_to_sell_at_every_location_of_its_reservation(log):
     assert "not at back" in denial(with_memo(calls.backorder({"MUG": 1}, location="back")))
 
 
+@pytest.mark.slow
 @pytest.mark.anyio
 async def test_memo_follows_its_reservation_to_a_partition(monkeypatch):
     monkeypatch.setattr(paging, "PAGE_ROWS", 1)

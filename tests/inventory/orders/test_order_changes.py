@@ -163,6 +163,7 @@ def test_last_of_two_clerks_wins_unless_the_version_is_checked(shop: CheckedStor
     assert (rejection.value.current, figures(shop)) == (latest.version, (10, 0, 3))
 
 
+@pytest.mark.slow
 def test_retried_partial_shipment_ships_once(shop: CheckedStore) -> None:
     order = shop.reserve({"A": 4}, commit=True)
     for _ in range(2):

@@ -68,6 +68,7 @@ def test_held_reservation_can_be_fulfilled_directly(shop: CheckedStore) -> None:
     assert counts(shop) == (0, 0, 0, 0)
 
 
+@pytest.mark.slow
 def test_reserved_units_cannot_be_sold_moved_or_adjusted(shop: CheckedStore) -> None:
     shop.commit(shop.reserve({"A": 4}))
     shop.reserve({"A": 4})

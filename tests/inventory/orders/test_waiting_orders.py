@@ -58,6 +58,7 @@ FREEINGS: dict[str, Callable[[CheckedStore], object]] = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("route", ARRIVALS | FREEINGS)
 def test_new_buyer_gets_only_what_exceeds_the_waiting_units(shop: CheckedStore, route: str) -> None:
     shop.receive({"B": 3}, location="quarantine")
@@ -91,6 +92,7 @@ def test_shortfall_at_one_location_does_not_hide_stock_at_another(shop: CheckedS
     assert shop.available("A") == 10
 
 
+@pytest.mark.slow
 def test_backorder_is_committed_only_when_all_its_goods_are_there(shop: CheckedStore) -> None:
     order = shop.backorder({"A": 1, "C": 2})
     shop.receive({"C": 1})
@@ -141,6 +143,7 @@ def test_awaited_item_and_location_cannot_be_deleted(shop: CheckedStore) -> None
     shop.execute([calls.release(order), calls.delete_item("C"), calls.delete_location("back")])
 
 
+@pytest.mark.slow
 def test_queue_keeps_its_order_after_a_rollback_and_a_restart(tmp_path: Path) -> None:
     with CheckedStore(str(tmp_path / "store")) as store:
         store.put_item("A")

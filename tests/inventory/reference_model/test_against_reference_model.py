@@ -55,6 +55,7 @@ def test_reference_model_covers_every_builder_and_operation() -> None:
     assert {type(call.operations[0]) for call in drawn} == set(get_args(commands.Operation))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", COMMANDS)
 def test_store_accepts_reference_model_examples(name: str) -> None:
     for seed in range(3):
@@ -178,6 +179,7 @@ class StoreAndModel(RuleBasedStateMachine):
         self.tokens[known + 1 :] = [change.token for change in changes]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("examples", sweep([15, 60], default=1))
 @pytest.mark.filterwarnings("ignore::distinv.ReservationEndedWarning")
 def test_store_matches_reference_model(examples: int) -> None:

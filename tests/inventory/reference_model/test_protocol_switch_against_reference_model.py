@@ -19,6 +19,8 @@ from distinv.testing.reference.operations import Draw
 from distinv.wire.batch import ClusterSettings
 from distinv.wire.shared_limits import encode_limits
 
+pytestmark = pytest.mark.slow
+
 LIMITS_FOR_ARCHIVING = evolve(LIMITS, keys_kept_us=1_000_000)
 
 

@@ -23,6 +23,8 @@ from distinv.inventory.protocol.outcomes import Accepted
 from distinv.runtime.maintenance.rewind import rewind
 from distinv.wire.batch import ClusterSettings
 
+pytestmark = pytest.mark.slow
+
 TABLES = (
     "items levels thresholds reservations counts last_counts reversals partial_reversals "
     "distinv_shortfalls"
@@ -62,7 +64,6 @@ class History:
         return self.send(self.commands.draw(self.log.machine.seq, self.log.now_us))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("seed", sweep(range(12), default=1))
 def test_restarting_server_stays_equal_to_one_that_keeps_running(seed: int, tmp_path: Path) -> None:
     path = str(tmp_path / "store")

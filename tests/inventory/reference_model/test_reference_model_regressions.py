@@ -67,6 +67,7 @@ def test_changing_sellable_raises_stock_signals_immediately(shop: CheckedStore) 
     ]
 
 
+@pytest.mark.slow
 def test_stocktake_does_not_inherit_the_reference_of_a_previous_operation(
     shop: CheckedStore,
 ) -> None:
@@ -81,6 +82,7 @@ def test_stocktake_does_not_inherit_the_reference_of_a_previous_operation(
     assert (change.kind, change.reason, change.reference) == ("apply_count", "count", "May")
 
 
+@pytest.mark.slow
 def test_list_reservations_is_complete_for_a_heavily_used_reference() -> None:
     """Paging must continue when more commands use the reference than one page can scan."""
     with CheckedStore(limits=Limits(page_scan_rows=5)) as store:
@@ -133,6 +135,7 @@ def test_outcome_does_not_depend_on_when_a_server_flushes() -> None:
 # --- results that exceed the message size -----------------------------------------------------
 
 
+@pytest.mark.slow
 def test_mass_expiry_does_not_overflow_a_watch_message() -> None:
     """Expiries must be split into rows that each fit into a message.
 

@@ -53,6 +53,7 @@ def test_put_item_checks_if_version(store: CheckedStore) -> None:
     assert caught.value.current == 0
 
 
+@pytest.mark.slow
 def test_unit_and_scale_are_fixed_while_there_is_stock(store: CheckedStore) -> None:
     store.put_item("A", unit="kg", scale=3)
     store.put_location("back")
@@ -104,6 +105,7 @@ def test_main_location_always_exists(store: CheckedStore) -> None:
         store.delete_location("main")
 
 
+@pytest.mark.slow
 def test_location_can_be_created_updated_and_deleted(store: CheckedStore) -> None:
     assert store.put_location("back", sellable=False) == Location("back", False, 1)
     store.put_item("A")

@@ -44,6 +44,7 @@ def test_every_paged_query_has_an_iterator_on_every_client() -> None:
             assert {*PAGED.values()} <= {*dir(client)}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("query", PAGED)
 def test_iterator_lists_all_pages_and_resumes_after_errors(
     store: InventoryStore, query: str
@@ -85,6 +86,7 @@ LOOPS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("loop", LOOPS)
 def test_loop_that_changes_its_list_sees_each_original_row_once(
     store: InventoryStore, loop: str

@@ -24,6 +24,7 @@ def test_store_returns_reservations_and_stocktakes_beyond_the_result_limit():
         assert len(store.record_count(store.open_count(), lines)) == 10
 
 
+@pytest.mark.slow
 @pytest.mark.anyio
 async def test_cluster_confirms_a_parcel_whose_result_exceeds_a_megabyte():
     lines, place = {f"{number:064}": 3 for number in range(4_200)}, "x" * 64

@@ -57,6 +57,7 @@ def change(log):
     log.run(calls.put_location("bin-2", sellable=False))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("query", LONG.values(), ids=LONG)
 def test_deferred_page_ignores_the_commands_between_its_steps(log, query):
     expected = log.read(query)
@@ -68,6 +69,7 @@ def test_deferred_page_ignores_the_commands_between_its_steps(log, query):
     assert log.can_reset_wal()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("query", LONG.values(), ids=LONG)
 def test_deferred_page_starts_over_after_a_command_before_its_job(log, query):
     assert log.machine.query(query.encode(), may_defer=True) is None
@@ -76,6 +78,7 @@ def test_deferred_page_starts_over_after_a_command_before_its_job(log, query):
     assert query.value(read()) == log.read(query)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", [1, 2, 3, 4])
 def test_deferred_page_reads_the_schema_of_an_older_protocol(tmp_path, monkeypatch, protocol):
     monkeypatch.setattr(listing, "STEP_ROWS", 2)
@@ -96,6 +99,7 @@ def test_short_page_is_not_deferred(log):
     assert log.machine.query(query, may_defer=True) == log.machine.query(query)
 
 
+@pytest.mark.slow
 def test_overlapping_pages_do_not_hold_back_checkpoints_forever(log, monkeypatch):
     monkeypatch.setattr(connection, "_WAL_BYTES_WITH_READERS", 600_000)
     running = [deferred(log, LONG["levels"])]
@@ -135,6 +139,7 @@ def test_deferred_page_is_read_at_once_without_a_second_connection(log, monkeypa
     assert query.value(deferred(log, query)()) == log.read(query)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("query", [LONG["levels"], queries.digest()], ids=["page", "digest"])
 def test_abandoned_query_releases_the_store(log, query):
     read = deferred(log, query)
@@ -144,6 +149,7 @@ def test_abandoned_query_releases_the_store(log, query):
     log.reopen()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("damage", ["DELETE FROM levels", "UPDATE levels SET on_hand = 9"])
 @pytest.mark.parametrize("name", ["location", "below", "reorder points"])
 def test_deferred_page_reports_damage(log, monkeypatch, name, damage):
@@ -189,6 +195,7 @@ def instructions(bins, work):
     return len(counted)
 
 
+@pytest.mark.slow
 def test_list_of_a_location_does_not_read_the_other_locations():
     def work(log):
         log.read(LONG["location"])
@@ -196,6 +203,7 @@ def test_list_of_a_location_does_not_read_the_other_locations():
     assert instructions(100, work) < 1.5 * instructions(10, work)
 
 
+@pytest.mark.slow
 def test_check_of_a_store_is_linear_in_the_locations():
     def work(log):
         assert not list(quick_problems(log.machine._database))

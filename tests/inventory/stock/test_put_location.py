@@ -101,6 +101,7 @@ async def test_put_location_works_with_an_older_leader_if_sellable_is_none(
         assert settings(await shop.list_locations()) == expected
 
 
+@pytest.mark.slow
 @pytest.mark.anyio
 @pytest.mark.parametrize("upgraded", [True, False])
 async def test_put_location_across_partitions(

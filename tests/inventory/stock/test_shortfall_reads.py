@@ -108,6 +108,7 @@ def uncounted(store: InventoryStore, count: int) -> list[str]:
     return [level.sku for level in searched]
 
 
+@pytest.mark.slow
 def test_uncounted_lists_shortfalls_and_claims_but_no_preorders(short: CheckedStore) -> None:
     short.execute([calls.put_item(sku) for sku in ("BAG", "POT", "TEA")])
     short.backorder({"BAG": 1, "CUP": 9, "JUG": 1}, reference=CLAIM)
@@ -151,6 +152,7 @@ def test_digest_covers_shortfalls(short: CheckedStore, monkeypatch, step_rows: i
     assert short.digest().value == sha256(json.dumps(rows).encode()).hexdigest()[:16]
 
 
+@pytest.mark.slow
 def test_open_orders_are_blamed_only_if_ending_them_would_help(short: CheckedStore) -> None:
     short.reserve({"CUP": 5})
     short.ship({"CUP": 3}, happened=True)

@@ -237,6 +237,7 @@ def sales_that_a_late_count_can_pass(stock):
     pytest.fail("the history budget was never spent")
 
 
+@pytest.mark.slow
 def test_short_sales_cost_a_late_count_no_more_history_than_others(monkeypatch):
     monkeypatch.setattr(timeline, "BUDGET", 300)
     assert sales_that_a_late_count_can_pass(0) == sales_that_a_late_count_can_pass(100) > 10

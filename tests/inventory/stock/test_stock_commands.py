@@ -200,6 +200,7 @@ def test_sku_is_not_normalized(shop: CheckedStore) -> None:
     assert (on_hand(shop, composed), on_hand(shop, decomposed)) == (1, 0)
 
 
+@pytest.mark.slow
 def test_unknown_location_is_rejected(shop: CheckedStore) -> None:
     commands: list[Callable[[], Receipt]] = [
         lambda: shop.receive({"A": 1}, location="nowhere"),

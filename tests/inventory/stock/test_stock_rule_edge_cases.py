@@ -145,6 +145,7 @@ def test_command_cannot_complete_a_reversal_and_then_restore_its_allowance():
     assert shop.mugs() == 9
 
 
+@pytest.mark.slow
 def test_series_of_reversals_has_a_maximum_length():
     shop = History()
     seq = shop.run(calls.receive({"MUG": 1}))

@@ -56,6 +56,7 @@ def level_reads(chain, monkeypatch):
     return reads
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("call", "most"),
     [
@@ -79,6 +80,7 @@ def test_available_reads_only_the_levels_of_its_item_and_only_once(chain, level_
         assert len(level_reads) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "damage",
     [
@@ -119,6 +121,7 @@ def test_reopening_reads_only_the_levels_of_low_items(chain, level_reads):
     assert not level_reads
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("sellable", "damage"),
     [
@@ -195,6 +198,7 @@ def random_log(seed, **settings):
     return log
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 def test_signals_equal_those_of_protocol_4_whatever_is_cached(monkeypatch, seed):
     monkeypatch.setattr("distinv.inventory.state.crossings.CROSSED_AT_ONCE", 2)

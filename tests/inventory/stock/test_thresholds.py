@@ -29,6 +29,7 @@ def signals(store: CheckedStore, after: int) -> list[tuple[int, str, int]]:
     ]
 
 
+@pytest.mark.slow
 def test_each_threshold_crossing_is_signalled_once(shop: CheckedStore) -> None:
     start = shop.set_thresholds("A", reorder_point=4).seq
     shop.ship({"A": 5})
@@ -82,6 +83,7 @@ def test_threshold_applies_to_the_sum_of_sellable_locations(shop: CheckedStore) 
     assert signals(shop, low) == [(out, "out_of_stock", 0)]
 
 
+@pytest.mark.slow
 def test_rejected_command_raises_no_signal(shop: CheckedStore) -> None:
     start = shop.set_thresholds("A", reorder_point=3).seq
     with pytest.raises(InsufficientStock):

@@ -55,6 +55,7 @@ def reorder_point(store: CheckedStore) -> int | None:
     return low.reorder_point
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("before", "point", "after", "expected"),
     [(0, 20, 3, 20_000), (3, 20_500, 0, 20), (0, 2**62, 12, 2**63 - 1)],
@@ -97,6 +98,7 @@ def test_rejected_command_rolls_back_its_scale_change(mill: CheckedStore) -> Non
     assert mill.reverse(3).levels[0].on_hand == 5
 
 
+@pytest.mark.slow
 @each_of(CHANGES)
 def test_reservation_blocks_a_unit_change(mill: CheckedStore, changes: Changes) -> None:
     mill.receive({"FLOUR": 1})
@@ -105,6 +107,7 @@ def test_reservation_blocks_a_unit_change(mill: CheckedStore, changes: Changes) 
         mill.execute(changes)
 
 
+@pytest.mark.slow
 @each_of(CHANGES)
 def test_unit_change_requires_a_recount(mill: CheckedStore, changes: Changes) -> None:
     count = mill.open_count()
@@ -116,6 +119,7 @@ def test_unit_change_requires_a_recount(mill: CheckedStore, changes: Changes) ->
     assert mill.apply_count(count).levels[0].on_hand == 15
 
 
+@pytest.mark.slow
 @each_of(CHANGES)
 def test_reverse_is_rejected_across_a_unit_change(mill: CheckedStore, changes: Changes) -> None:
     with pytest.raises(StaleVersion, match="has changed since seq 3"):
@@ -133,6 +137,7 @@ def test_reverse_is_rejected_if_the_command_itself_changed_the_scale(mill: Check
         mill.reverse(receipt.seq)
 
 
+@pytest.mark.slow
 @each_of(HARMLESS)
 def test_item_changes_that_keep_the_unit_do_not_block_reversal_or_stocktake(
     mill: CheckedStore, changes: Changes

@@ -118,6 +118,7 @@ def rows_until_error(rows):
     return found
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("damage", [*DAMAGE, "UPDATE t SET value = CAST(x'ff' AS TEXT)"])
 def test_bulk_scan_gives_the_rows_and_the_error_of_scan(database, damage):
     for damaged in range(41):  # The last number leaves the table intact.

@@ -21,6 +21,7 @@ from distinv.runtime.maintenance.salvage import salvage
 from distinv.wire.batch import ClusterSettings, OpenCommand, SessionCommand
 
 
+@pytest.mark.slow
 def test_damaged_history_fails_only_the_calls_that_need_it(tmp_path):
     path = tmp_path / "store"
     with InventoryStore(path) as store:
@@ -83,6 +84,7 @@ def test_random_damage_gives_no_wrong_answer(shop):
     assert "wrong" not in outcomes
 
 
+@pytest.mark.slow
 def test_damaged_level_is_not_sold_and_its_neighbors_are(path):
     tamper(path, "UPDATE levels SET on_hand = 999 WHERE sku = 'SKU-0001'")
     with InventoryStore(path, clock=lambda: 0) as store:
@@ -100,6 +102,7 @@ def test_retried_order_is_refused_if_the_key_index_is_damaged(shop, path):
         assert store.ship({"SKU-0000": 1}).levels[0].on_hand == 35
 
 
+@pytest.mark.slow
 def test_keyed_orders_continue_after_damage_to_the_newest_history(tmp_path):
     path = tmp_path / "store"
     with InventoryStore(path) as store:
@@ -116,6 +119,7 @@ def test_keyed_orders_continue_after_damage_to_the_newest_history(tmp_path):
         assert store.available("MUG") == 29
 
 
+@pytest.mark.slow
 def test_query_on_a_zeroed_page_loses_no_unflushed_command(path):
     with closing(sqlite3.connect(path)) as database:
         [(page,)] = database.execute("SELECT rootpage FROM sqlite_master WHERE name = 'low_items'")
@@ -147,6 +151,7 @@ def test_outdated_row_from_a_lost_write_makes_the_store_unusable(path, is_open):
         StateMachine(str(path))
 
 
+@pytest.mark.slow
 def test_scrub_accepts_a_store_that_changes_between_its_steps(shop, path, monkeypatch):
     monkeypatch.setattr("distinv.inventory.database.scrub._SCRUB_BYTES", 3_000)
     random = Random(1)
@@ -276,6 +281,7 @@ def test_outdated_reservation_is_not_shipped_again(tmp_path, shipped):
         store.fulfill(cart)
 
 
+@pytest.mark.slow
 def test_store_is_not_upgraded_with_a_key_missing_from_its_index(tmp_path):
     path, order = tmp_path / "store", calls.ship({"MUG": 1}, idempotency_key="order")
     with closing(StateMachine(str(path))) as machine:
@@ -295,6 +301,7 @@ def test_new_store_has_checksums_before_its_first_commit():
         assert machine.has_checksums
 
 
+@pytest.mark.slow
 def test_scrub_warms_up_the_key_filter_and_keeps_every_key(tmp_path):
     limits, keys = Limits(index_step_rows=1), [f"order-{number}" for number in range(300)]
     with InventoryStore(tmp_path / "store", limits=limits) as store:

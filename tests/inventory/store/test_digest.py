@@ -22,6 +22,7 @@ def expected(stock: dict[str, int]) -> str:
     return sha256(json.dumps(pairs).encode()).hexdigest()[:16]
 
 
+@pytest.mark.slow
 @given(st.dictionaries(st.text(min_size=1), st.integers(0, 2**70)))
 def test_digest_matches_its_definition(stock: dict[str, int]) -> None:
     assert digest_of(sorted((sku, n) for sku, n in stock.items() if n)) == expected(stock)

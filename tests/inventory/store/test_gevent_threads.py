@@ -39,6 +39,7 @@ else:
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "case", sweep(["early pool", "late pool", "early thread", "early greenlet"], default=1)
 )

@@ -23,6 +23,8 @@ from distinv.runtime.maintenance.verification import verify
 from distinv.runtime.snapshots import STORE_FILE
 from distinv.testing.fuzzing.targets.snapshots import sample_store
 
+pytestmark = pytest.mark.slow
+
 HARMLESS = [
     "ANALYZE",
     "VACUUM",
@@ -83,7 +85,6 @@ def assert_every_check_passes(path: Path) -> None:
     assert_snapshot_passes(server / STORE_FILE)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("script", HARMLESS)
 def test_store_is_intact_after_a_database_tool(tmp_path: Path, script: str) -> None:
     path, clock = tmp_path / "shop", Clock()
@@ -122,7 +123,6 @@ def test_addition_that_affects_writes_is_reported_with_its_remedy(
     assert verify(store).problems == ()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("values", [[1], [2**63 - 1], [1, 2**63 - 1]], ids=str)
 @pytest.mark.parametrize("name", fields_dict(SharedLimits))
 def test_store_is_intact_after_a_limit_changes(

@@ -11,6 +11,7 @@ from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.state import side_tables, tables
 
 
+@pytest.mark.slow
 def test_preloading_after_restarts_gives_the_state_of_single_reads(tmp_path, monkeypatch):
     shop = History(5, tmp_path / "store")
     skus = shop.put_items(70)

@@ -83,6 +83,7 @@ def install(directory: Path, data: bytes, head: SnapshotHead) -> StateMachine:
 # --- contents -----------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("store", [":memory:", "file"])
 @pytest.mark.parametrize("receiver", [":memory:", "file"])
 def test_snapshot_contains_the_whole_state_at_its_position(
@@ -152,6 +153,7 @@ def test_in_memory_snapshot_works_without_sqlite_serialize(
     assert machine.state_digest() == log.machine.state_digest()
 
 
+@pytest.mark.slow
 def test_commands_continue_while_a_snapshot_is_written(tmp_path: Path) -> None:
     log, session = shop(str(tmp_path / "store.db"))
     made: list[Snapshot] = []
@@ -308,6 +310,7 @@ def restated(data: bytes, head: SnapshotHead) -> SnapshotHead:
     return msgspec.structs.replace(head, size_bytes=len(data), digest=digest)
 
 
+@pytest.mark.slow
 def test_snapshot_damaged_in_transit_is_rejected(
     target: Target, made: tuple[bytes, SnapshotHead]
 ) -> None:
@@ -320,6 +323,7 @@ def test_snapshot_damaged_in_transit_is_rejected(
     target.check()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "change",
     [
@@ -341,6 +345,7 @@ def test_snapshot_with_a_mismatched_header_is_rejected(
     target.check()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("statement", "why"),
     [
@@ -430,6 +435,7 @@ def test_snapshot_that_is_not_a_database_is_rejected(
 # --- installing ---------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_snapshot_is_not_installed_over_a_store_in_use(
     tmp_path: Path, target: Target, made: tuple[bytes, SnapshotHead]
 ) -> None:
@@ -493,6 +499,7 @@ class Disk:
         return [left for number, left in enumerate(found) if left not in found[:number]]
 
 
+@pytest.mark.slow
 def test_crash_during_install_leaves_the_old_or_the_new_store(
     tmp_path: Path, made: tuple[bytes, SnapshotHead]
 ) -> None:
@@ -537,6 +544,7 @@ def test_crash_during_install_leaves_the_old_or_the_new_store(
     assert len(crashes) == 10
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("failing_call", range(1, 9))
 def test_install_interrupted_by_a_disk_error_completes_on_open(
     target: Target,

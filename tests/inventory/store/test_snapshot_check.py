@@ -46,6 +46,7 @@ def contradicting_its_history(protocol: int) -> bytes:
     return forged(sample_store(protocol), lambda database: database.execute(statement) and None)
 
 
+@pytest.mark.slow
 def test_snapshot_with_checksums_is_not_replayed(tmp_path: Path) -> None:
     data = contradicting_its_history(NEWEST_PROTOCOL)
     verify_received(data, tmp_path)
@@ -79,6 +80,7 @@ def test_snapshot_that_is_still_getting_checksums_is_replayed(tmp_path: Path) ->
         verify_received(data, tmp_path)
 
 
+@pytest.mark.slow
 def test_snapshot_with_a_changed_or_missing_row_in_any_table_is_damaged(tmp_path: Path) -> None:
     data = sample_store(NEWEST_PROTOCOL)
     with closing(opened(data)) as database:

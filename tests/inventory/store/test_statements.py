@@ -33,6 +33,7 @@ def texts() -> list[tuple[str, str]]:
     ]
 
 
+@pytest.mark.slow
 def test_sql_has_no_numbered_placeholders() -> None:
     """Python 3.12.0 to 3.12.3 treat `?2` as a named placeholder and warn if given a tuple.
 
@@ -41,6 +42,7 @@ def test_sql_has_no_numbered_placeholders() -> None:
     assert [source for source, text in texts() if _NUMBERED.search(text)] == []
 
 
+@pytest.mark.slow
 def test_sql_is_supported_by_the_oldest_sqlite() -> None:
     assert [source for source, text in texts() if _NEWER.search(text)] == []
 

@@ -44,6 +44,7 @@ def units_in(backup: Path) -> int:
         return store.available("MUG")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("in_memory", [False, True])
 def test_backup_has_every_command_and_can_be_restored(
     in_memory: bool, path: Path, backup: Path, tmp_path: Path
@@ -126,6 +127,7 @@ def test_backup_command_copies_a_store_that_another_process_has_open(
     assert units_in(backup) == 10
 
 
+@pytest.mark.slow
 def test_backup_command_names_an_unsuitable_source(
     store: InventoryStore, path: Path, backup: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

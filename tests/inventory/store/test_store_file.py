@@ -52,6 +52,7 @@ def busy_log(machine: StateMachine, flush_every: int) -> Log:
     return log
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("ahead", [1, 2, 500])
 @pytest.mark.parametrize("flush_every", [1, 2, 3, 5, 7, 100])
 def test_unflushed_entries_are_reapplied_after_a_crash(
@@ -366,6 +367,7 @@ def test_checkpoint_copies_everything_into_the_database_file(tmp_path: Path) -> 
     log.machine.close()
 
 
+@pytest.mark.slow
 def test_concurrent_checkpoints_keep_the_write_ahead_log_short(tmp_path: Path) -> None:
     """Checkpoints run in a thread, because an automatic one blocks the loop for 100 ms.
 
@@ -572,6 +574,7 @@ def test_checkpoint_reports_an_older_position_while_a_reader_lags(tmp_path: Path
     log.machine.close()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(5))
 def test_checkpoint_position_is_never_ahead_of_the_file(tmp_path: Path, seed: int) -> None:
     path = tmp_path / "store.db"

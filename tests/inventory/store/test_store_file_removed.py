@@ -105,6 +105,7 @@ def test_sales_continue_after_the_application_copies_its_open_store(
     assert units_after_a_crash(path) == 9
 
 
+@pytest.mark.slow
 @only_on_linux
 @pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 def test_forked_child_that_closes_the_store_leaves_it_guarded(
@@ -123,6 +124,7 @@ def test_forked_child_that_closes_the_store_leaves_it_guarded(
     assert units_after_a_crash(path) == 9
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("ending", ["store.close()", "del store", "pass"])
 def test_program_that_ends_leaves_no_write_ahead_log(ending: str, path: Path) -> None:
     program = "import distinv; store = distinv.InventoryStore('store.db'); store.put_item('A'); "
@@ -146,6 +148,7 @@ def run_on_the_store(path: Path, statement: str) -> subprocess.CompletedProcess[
     return subprocess.run([sys.executable, "-c", program, path], capture_output=True, text=True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("happens", [remove, replace_with_a_copy])
 def test_store_takes_a_lost_lock_again(
     happens: Callable[[Path], None], store: InventoryStore, path: Path
@@ -156,6 +159,7 @@ def test_store_takes_a_lost_lock_again(
     assert units_after_a_crash(path) == 9
 
 
+@pytest.mark.slow
 def test_server_takes_a_lost_lock_again_after_a_checkpoint(path: Path) -> None:
     log = Log(StateMachine(str(path)))
     session = log.open()
@@ -167,6 +171,7 @@ def test_server_takes_a_lost_lock_again_after_a_checkpoint(path: Path) -> None:
     log.machine.close()
 
 
+@pytest.mark.slow
 def test_sales_continue_if_a_process_only_read_the_unlocked_store(
     store: InventoryStore, path: Path
 ) -> None:
@@ -176,6 +181,7 @@ def test_sales_continue_if_a_process_only_read_the_unlocked_store(
     assert units_after_a_crash(path) == 9
 
 
+@pytest.mark.slow
 def test_units_that_a_process_sold_from_the_unlocked_store_are_not_sold_again(
     store: InventoryStore, path: Path
 ) -> None:

@@ -113,6 +113,7 @@ def sold(store: InventoryStore) -> int:
     return 100_000 - store.available("A")
 
 
+@pytest.mark.slow
 def test_interrupted_sale_is_whole_or_absent(
     store: InventoryStore, interrupter: Interrupter
 ) -> None:
@@ -128,6 +129,7 @@ def test_interrupted_sale_is_whole_or_absent(
         assert sold(store) == before + 1
 
 
+@pytest.mark.slow
 def test_second_interruption_during_the_rollback(
     store: InventoryStore, interrupter: Interrupter
 ) -> None:
@@ -148,6 +150,7 @@ def test_second_interruption_during_the_rollback(
         assert sold(store) == number + 2
 
 
+@pytest.mark.slow
 def test_interrupted_reads_change_nothing(store: InventoryStore, interrupter: Interrupter) -> None:
     def read() -> None:
         store.list_levels()
@@ -182,6 +185,7 @@ def test_interrupted_import_can_be_repeated(
         assert sold(store) == 45 * number
 
 
+@pytest.mark.slow
 def test_interrupted_first_command(interrupter: Interrupter, tmp_path: Path) -> None:
     """The first command also opens a session and sets the protocol."""
     with InventoryStore(tmp_path / "store.db") as store:
@@ -194,6 +198,7 @@ def test_interrupted_first_command(interrupter: Interrupter, tmp_path: Path) -> 
             assert store.machine.problems() == []
 
 
+@pytest.mark.slow
 def test_store_opens_after_an_interrupted_opening(interrupter: Interrupter, tmp_path: Path) -> None:
     path = tmp_path / "store.db"
     stocked(path).close()
@@ -210,6 +215,7 @@ def test_store_opens_after_an_interrupted_opening(interrupter: Interrupter, tmp_
             assert sold(store) == 0
 
 
+@pytest.mark.slow
 def test_store_works_or_reopens_after_an_interrupted_close(
     interrupter: Interrupter, tmp_path: Path
 ) -> None:

@@ -97,6 +97,7 @@ def test_lock_error_names_this_process(path: Path) -> None:
         InventoryStore(path)
 
 
+@pytest.mark.slow
 def test_lock_error_names_the_parent_and_reloaders(path: Path) -> None:
     program = """
     def work():
@@ -120,6 +121,7 @@ def test_pid_is_not_written_through_a_link(path: Path) -> None:
     assert other.read_text() == "precious"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("work", ["None", "InventoryStore('store.db').close()"])
 def test_forked_child_neither_locks_nor_loses_the_sales_of_a_later_store(
     path: Path, work: str
@@ -136,6 +138,7 @@ def test_forked_child_neither_locks_nor_loses_the_sales_of_a_later_store(
     assert InventoryStore(path).available("A") == 9
 
 
+@pytest.mark.slow
 def test_forked_child_can_take_over_the_store_that_its_parent_has_closed(path: Path) -> None:
     program = """
     def work():
@@ -151,6 +154,7 @@ def test_forked_child_can_take_over_the_store_that_its_parent_has_closed(path: P
     assert InventoryStore(path).available("A") == 9
 
 
+@pytest.mark.slow
 def test_forked_child_leaves_the_directory_lock_to_its_parent(path: Path) -> None:
     program = """
     from distinv.storage.lock import lock_directory
@@ -173,6 +177,7 @@ def test_forked_child_leaves_the_directory_lock_to_its_parent(path: Path) -> Non
     assert "this process" in run_with_forks(path, program)
 
 
+@pytest.mark.slow
 def test_daemon_can_reopen_a_store_after_closing_all_descriptors(path: Path) -> None:
     program = """
     def daemon():

@@ -39,6 +39,7 @@ def problems(database: sqlite3.Connection) -> list[str]:
     return list(check.problems(database))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("damage", "problem"),
     [

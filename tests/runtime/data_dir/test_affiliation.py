@@ -63,6 +63,7 @@ async def test_server_without_data_does_not_join_another_cluster_of_its_name(tmp
             await eventually(lambda: server.status().role == "learner")
 
 
+@pytest.mark.slow
 async def test_rejoin_that_release_0_5_began_founds_no_cluster(tmp_path):
     archive = tmp_path / f"node-0/outdated-{7:016x}"
     archive.mkdir(parents=True)
@@ -97,6 +98,7 @@ async def test_rejoined_server_votes_again_although_all_names_are_equal(tmp_path
     assert own_files.foreign_paths(directory) == [], "the list of the server's files is incomplete"
 
 
+@pytest.mark.slow
 async def test_sole_voter_of_release_0_5_does_not_take_an_archived_id_for_its_own(tmp_path):
     cluster, directory = cluster_in(tmp_path, 1), tmp_path / "node-0"
     async with running(cluster.server(0)) as servers, cluster.client() as client:
@@ -111,6 +113,7 @@ async def test_sole_voter_of_release_0_5_does_not_take_an_archived_id_for_its_ow
             pass
 
 
+@pytest.mark.slow
 async def test_failed_save_is_logged_once_and_repeated(tmp_path, caplog):
     obstacle = tmp_path / f"node-0/{AFFILIATION_FILE}.new"
     obstacle.mkdir(parents=True)
@@ -121,6 +124,7 @@ async def test_failed_save_is_logged_once_and_repeated(tmp_path, caplog):
     assert len([line for line in caplog.messages if AFFILIATION_FILE in line]) == 1
 
 
+@pytest.mark.slow
 async def test_repaired_journal_is_reported(tmp_path):
     cluster = cluster_in(tmp_path, 1)
     await make_history(cluster, 1)
@@ -138,6 +142,7 @@ async def test_server_without_a_journal_and_with_a_damaged_store_says_what_to_do
         await cluster.server(0).__aenter__()
 
 
+@pytest.mark.slow
 async def test_damaged_file_is_written_again_unless_it_is_the_only_record(tmp_path):
     cluster, path = cluster_in(tmp_path, 1), tmp_path / "node-0" / AFFILIATION_FILE
     await make_history(cluster, 1)
@@ -165,6 +170,7 @@ class DeclaredPlugin(Plugin):
     file_names = ("plugin",)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("storage", "kept"), [(DeclaredPlugin, ["notes", "shop.key"]), (Plugin, ["shop.key"])]
 )

@@ -86,6 +86,7 @@ def test_archiving_moves_all_files(tmp_path: Path) -> None:
     assert is_done(data_dir)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("again", [False, True])
 def test_archiving_survives_a_crash_at_any_step(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, again: bool
@@ -186,6 +187,7 @@ def test_disk_error_during_archiving_raises_storage_error(
 # --- startup with an archive ------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.anyio
 async def test_startup_finishes_interrupted_archiving(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
@@ -219,6 +221,7 @@ async def test_startup_finishes_interrupted_archiving(
     assert inspect(data_dir).seq == 1
 
 
+@pytest.mark.slow
 @pytest.mark.anyio
 async def test_recovery_moves_archives_but_not_foreign_files(
     tmp_path: Path,

@@ -73,6 +73,7 @@ async def test_server_does_not_start_on_a_copy_of_a_running_servers_directory(
         assert all(each.leader is not None for each in servers)
 
 
+@pytest.mark.slow
 async def test_duplicate_server_can_join_after_its_directory_is_emptied(tmp_path: Path) -> None:
     shop = FileCluster(tmp_path, expect=1)
     async with running(shop.server(0)) as (first,):
@@ -85,6 +86,7 @@ async def test_duplicate_server_can_join_after_its_directory_is_emptied(tmp_path
             assert second.node_id != first.node_id
 
 
+@pytest.mark.slow
 async def test_copied_data_directory_is_usable_once_the_original_server_stops(
     tmp_path: Path,
 ) -> None:
@@ -113,6 +115,7 @@ async def test_identity_check_works_on_real_sockets(tmp_path: Path) -> None:
         assert "another process at 127.0.0.1:" in await startup_error(server("second"))
 
 
+@pytest.mark.slow
 @both_loops
 async def test_newer_of_two_servers_with_the_same_id_stops_when_they_reconnect(
     tmp_path: Path,
@@ -153,6 +156,7 @@ class Deaf:
         pass
 
 
+@pytest.mark.slow
 @both_loops
 async def test_server_starts_even_if_discovery_cannot_listen(
     tmp_path: Path, caplog: pytest.LogCaptureFixture

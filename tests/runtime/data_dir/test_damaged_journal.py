@@ -42,6 +42,7 @@ async def test_damage_that_the_store_makes_up_for_costs_nothing(tmp_path, count,
         assert verify(tmp_path / "node-0").problems == ()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shared", [False, True])
 async def test_running_servers_discard_the_damage_that_their_scrub_finds(tmp_path, caplog, shared):
     cluster = cluster_in(tmp_path, shared=shared)
@@ -55,6 +56,7 @@ async def test_running_servers_discard_the_damage_that_their_scrub_finds(tmp_pat
     assert [verify(tmp_path / f"node-{number}").problems for number in range(3)] == [()] * 3
 
 
+@pytest.mark.slow
 async def test_leader_that_cannot_read_an_entry_for_a_joiner_keeps_running(tmp_path, monkeypatch):
     monkeypatch.setattr("distinv.server.store.journal_scrub.JournalScrub.take_job", lambda *_: None)
     cluster = cluster_in(tmp_path, 1, log_cache_bytes=0)
@@ -91,6 +93,7 @@ async def test_server_that_may_have_lost_a_promise_waits_for_a_majority(tmp_path
     assert files_in(archive) == before
 
 
+@pytest.mark.slow
 async def test_read_error_at_the_start_of_all_servers_passes_without_a_restart(tmp_path):
     cluster = cluster_in(tmp_path)
     ids = await make_history(cluster)
@@ -128,6 +131,7 @@ async def test_only_the_latest_lost_journal_is_kept(tmp_path):
     assert rolled_back.exists()
 
 
+@pytest.mark.slow
 async def test_relay_reads_lost_entries_from_the_shared_log_again(tmp_path):
     cluster, directory = cluster_in(tmp_path, shared=True), tmp_path / "node-0"
     await make_history(cluster, 1)
@@ -140,6 +144,7 @@ async def test_relay_reads_lost_entries_from_the_shared_log_again(tmp_path):
         assert await client.available("MUG") == 6
 
 
+@pytest.mark.slow
 async def test_sole_server_does_not_start_without_a_sale_that_it_has_applied(tmp_path):
     cluster, directory = cluster_in(tmp_path, 1), tmp_path / "node-0"
     await make_history(cluster, 1)

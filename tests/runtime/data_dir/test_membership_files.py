@@ -47,6 +47,7 @@ async def stopped(tmp_path):
     return cluster
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("change", [{}, {"at": 7}])
 async def test_hints_give_a_quorum_without_the_listed_server(stopped, tmp_path, change):
     (tmp_path / "node-1" / ADDRESSES_FILE).unlink()
@@ -54,6 +55,7 @@ async def test_hints_give_a_quorum_without_the_listed_server(stopped, tmp_path, 
         assert any(server.is_leader for server in servers)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("content", [b"", b"\xff\0", b"00000000\n", None])
 async def test_damaged_hints_do_not_stop_a_start(stopped, tmp_path, content):
     path = tmp_path / "node-1" / ADDRESSES_FILE
@@ -66,6 +68,7 @@ async def test_damaged_hints_do_not_stop_a_start(stopped, tmp_path, content):
         await eventually(lambda: path.is_dir() or read_addresses(path.parent))
 
 
+@pytest.mark.slow
 async def test_stale_hint_does_not_disturb_another_cluster(stopped, caplog):
     async with running(listing(stopped, 1, 2), listing(stopped, 2, 1)) as servers:
         own = servers[0].status().cluster_id
@@ -75,6 +78,7 @@ async def test_stale_hint_does_not_disturb_another_cluster(stopped, caplog):
     assert "also named" not in caplog.text
 
 
+@pytest.mark.slow
 async def test_copy_that_lists_other_servers_ignores_its_hints(stopped, tmp_path):
     shutil.copytree(tmp_path / "node-2", tmp_path / "node-5")
     async with running(listing(stopped, 0), listing(stopped, 1)), listing(stopped, 5, 9) as copy:
@@ -82,6 +86,7 @@ async def test_copy_that_lists_other_servers_ignores_its_hints(stopped, tmp_path
         assert not copy.status().leader
 
 
+@pytest.mark.slow
 async def test_copy_that_searches_its_own_network_ignores_its_hints(tmp_path):
     cluster = FileCluster(tmp_path)
     async with running(*map(cluster.server, range(3))):
@@ -100,6 +105,7 @@ async def votes(client):
     return [row(server)[2] for server in (await client.cluster()).servers if server.answered]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("lost", ["nothing", "journal", "content"])
 async def test_removed_server_stays_a_learner_until_it_is_promoted(tmp_path, lost):
     cluster = FileCluster(tmp_path)
@@ -118,6 +124,7 @@ async def test_removed_server_stays_a_learner_until_it_is_promoted(tmp_path, los
         await eventually(lambda: not path.exists())
 
 
+@pytest.mark.slow
 async def test_server_that_has_left_votes_again_after_a_restart(tmp_path):
     cluster = FileCluster(tmp_path)
     async with running(*map(cluster.server, range(3))) as servers, cluster.client() as client:
@@ -127,6 +134,7 @@ async def test_server_that_has_left_votes_again_after_a_restart(tmp_path):
         assert await votes(client) == ["yes"] * 3
 
 
+@pytest.mark.slow
 async def test_server_that_cannot_save_its_removal_can_be_removed(tmp_path, caplog):
     cluster = FileCluster(tmp_path)
     obstacle = tmp_path / f"node-2/{ABSTENTION_FILE}.new"
@@ -138,6 +146,7 @@ async def test_server_that_cannot_save_its_removal_can_be_removed(tmp_path, capl
         await eventually(obstacle.with_suffix("").exists)
 
 
+@pytest.mark.slow
 async def test_never_vote_leaves_a_lost_vote_to_the_replacement(tmp_path):
     cluster = FileCluster(tmp_path)
     async with running(cluster.server(3, never_vote=True), *map(cluster.server, range(3))):

@@ -108,6 +108,7 @@ async def test_server_started_as_root_leaves_no_root_owned_files(state: Path, no
     assert owners(state) == {(SERVICE, SERVICE)}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("reader", [0, OTHER])
 def test_reading_a_store_leaves_no_files_owned_by_the_reader(
     state: Path, node: Path, reader: int

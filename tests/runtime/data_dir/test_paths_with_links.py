@@ -41,6 +41,7 @@ def _any_sqlite(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch)
         monkeypatch.setattr(sqlite3, "connect", connect_to_simplified_path)
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("_any_sqlite")
 def test_backup_verify_and_salvage_use_the_store_behind_the_link() -> None:
     with InventoryStore(LINKED / "stock.db") as store:
@@ -53,6 +54,7 @@ def test_backup_verify_and_salvage_use_the_store_behind_the_link() -> None:
     assert verify(DECOY / "stock.db").seq == 0
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("_any_sqlite")
 def test_data_directory_behind_the_link_is_copied_and_restored() -> None:
     log = Log(calls.put_item("MUG"))

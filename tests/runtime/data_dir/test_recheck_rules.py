@@ -116,6 +116,7 @@ def test_server_that_renews_or_stops_checks_nothing(host, flag):
     assert (host.slept, host.jobs) == ([IDLE, IDLE], 0)
 
 
+@pytest.mark.slow
 def test_intact_store_is_opened_again_once_no_job_uses_it(marked):
     repair = marked.engine.repair
     repair.attach_mock(marked.finish_jobs, "finish_jobs")
@@ -128,6 +129,7 @@ def test_intact_store_is_opened_again_once_no_job_uses_it(marked):
     marked.wake.assert_called_once()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("reason", ["wrong level", "not a store", "outvoted", "repair has begun"])
 def test_store_is_left_to_the_repair(marked, reason):
     store = marked.data_dir / STORE_FILE
@@ -143,6 +145,7 @@ def test_store_is_left_to_the_repair(marked, reason):
     assert (marked.jobs, marked.engine.repair.mock_calls) == (1, [])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("reason", ["ahead of the commit", "not in the log", "outvoted meanwhile"])
 def test_intact_store_that_the_cluster_does_not_confirm_stays_closed(marked, reason):
     if reason == "ahead of the commit":
@@ -157,6 +160,7 @@ def test_intact_store_that_the_cluster_does_not_confirm_stays_closed(marked, rea
         assert unlocked.seq == 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("journal", ["readable", "still damaged", "being archived"])
 def test_server_starts_over_only_on_a_journal_that_has_become_readable(log, host, journal):
     log.directory(host.data_dir, stored=3)
@@ -232,6 +236,7 @@ def history_without_the_delivery():
     return Log(calls.put_item("MUG"), calls.put_item("CUP")).machine
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("units", [1, 2])
 def test_kept_store_is_settled_when_the_server_has_caught_up(host, keep, units):
     store = keep()
@@ -251,6 +256,7 @@ def test_kept_store_is_not_settled_while_the_engine_is_replaced(log, host, keep)
     assert compare(host, nothing) == [store.parent]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("rounds", [1, 2 * READS_MAX])
 def test_kept_store_is_compared_when_a_read_error_has_passed(host, keep, rounds):
     store = keep()
@@ -261,6 +267,7 @@ def test_kept_store_is_compared_when_a_read_error_has_passed(host, keep, rounds)
     assert names_in(host.data_dir) == ["contradicted-1"]
 
 
+@pytest.mark.slow
 def test_kept_stores_with_lasting_damage_are_logged_and_bounded(host, keep):
     for number in range(5):
         keep(number).write_bytes(b"unreadable" * 100)
@@ -270,6 +277,7 @@ def test_kept_stores_with_lasting_damage_are_logged_and_bounded(host, keep):
     assert "cannot compare an earlier store" in host.log.call_args.args[0]
 
 
+@pytest.mark.slow
 def test_kept_store_does_not_inherit_the_verdict_on_an_earlier_one(log, host):
     def keep_store_of(history):
         history.store(host.data_dir / STORE_FILE)

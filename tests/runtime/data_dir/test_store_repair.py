@@ -89,6 +89,7 @@ async def test_outvoted_store_never_returns_after_a_crash_during_its_repair(
     assert not (tmp_path / "node-3" / "outvoted").exists()
 
 
+@pytest.mark.slow
 async def test_history_that_was_damaged_before_an_upgrade_is_replaced(tmp_path, monkeypatch):
     cluster, store = short_log(tmp_path), tmp_path / "node-3" / STORE_FILE
     async with cluster.server(1), cluster.server(2), cluster.client() as client:
@@ -104,6 +105,7 @@ async def test_history_that_was_damaged_before_an_upgrade_is_replaced(tmp_path, 
             assert server._engine.machine.problems() == []
 
 
+@pytest.mark.slow
 async def test_older_store_gets_checksums_only_after_it_is_verified(tmp_path, monkeypatch):
     cluster, may_verify, copy_store = short_log(tmp_path), anyio.Event(), driver.Driver.copy_store
 
@@ -140,6 +142,7 @@ async def with_older_store(directory, monkeypatch):
     return cluster
 
 
+@pytest.mark.slow
 async def test_damage_from_before_an_upgrade_is_found_again_after_a_restart(tmp_path, monkeypatch):
     cluster, store = await with_older_store(tmp_path, monkeypatch), tmp_path / "node-1" / STORE_FILE
     with closing(sqlite3.connect(store)) as database, database:
@@ -151,6 +154,7 @@ async def test_damage_from_before_an_upgrade_is_found_again_after_a_restart(tmp_
             assert server._engine.machine.cluster_settings.protocol == NEWEST_PROTOCOL
 
 
+@pytest.mark.slow
 async def test_older_store_gets_no_checksums_until_there_is_room_to_verify_it(
     tmp_path, monkeypatch, caplog
 ):
@@ -176,6 +180,7 @@ def test_only_the_first_and_the_latest_damaged_store_are_kept(tmp_path):
     assert [each.read_text() for each in sorted(tmp_path.rglob(STORE_FILE))] == ["a", "d"]
 
 
+@pytest.mark.slow
 async def test_damaged_store_is_not_saved_in_the_shared_log(tmp_path):
     cluster = short_log(tmp_path, shared=True)
     async with running(cluster.server(1)) as (server,), cluster.client() as client:
@@ -187,6 +192,7 @@ async def test_damaged_store_is_not_saved_in_the_shared_log(tmp_path):
         await eventually(lambda: server._engine.node.is_suspect)
 
 
+@pytest.mark.slow
 async def test_sole_server_keeps_an_unreadable_store_and_advises_salvage(tmp_path):
     cluster, store = short_log(tmp_path, expect=1), tmp_path / "node-1" / STORE_FILE
     async with running(cluster.server(1)) as (server,), cluster.client() as client:
@@ -262,6 +268,7 @@ async def test_read_error_on_all_servers_passes_without_a_restart(tmp_path, shar
         assert await client.available("MUG") == 4
 
 
+@pytest.mark.slow
 async def test_real_damage_stays_marked_although_nobody_can_repair_it(tmp_path, caplog):
     cluster = short_log(tmp_path, expect=1)
     async with running(cluster.server(1)) as (server,), cluster.client() as client:
@@ -275,6 +282,7 @@ async def test_real_damage_stays_marked_although_nobody_can_repair_it(tmp_path, 
         assert "passed a full check" not in caplog.text
 
 
+@pytest.mark.slow
 async def test_wrong_store_with_valid_checksums_is_not_saved_in_a_shared_log(tmp_path):
     cluster = short_log(tmp_path, shared=True)
     async with running(cluster.server(1)) as (server,), cluster.client() as client:

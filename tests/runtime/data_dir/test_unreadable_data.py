@@ -86,6 +86,7 @@ def sector_with(node, text):
     return path, path.read_bytes().index(text) // 512 * 512
 
 
+@pytest.mark.slow
 def test_salvage_reads_past_a_bad_sector_of_the_store(crashed, break_sector, tmp_path):
     InventoryStore(crashed).close()
     break_sector(crashed, crashed.read_bytes().index(Random(5).randbytes(20).hex().encode()))
@@ -95,6 +96,7 @@ def test_salvage_reads_past_a_bad_sector_of_the_store(crashed, break_sector, tmp
     assert units_in(tmp_path / "new") == 20
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("share", [0.5, 0.7, 0.9])
 def test_salvage_keeps_the_commits_after_a_bad_sector_of_the_wal(
     share, crashed, break_sector, tmp_path
@@ -122,6 +124,7 @@ def test_salvage_survives_the_loss_of_any_recent_frame(frame, crashed, break_sec
     assert units_in(tmp_path / "new") == 20 or found.warning or found.recount
 
 
+@pytest.mark.slow
 async def test_salvage_replaces_an_unreadable_wal_with_the_journal(node, break_sector, tmp_path):
     wal = node / "store.sqlite3-wal"
     break_sector(wal, wal.stat().st_size // 2)
@@ -131,6 +134,7 @@ async def test_salvage_replaces_an_unreadable_wal_with_the_journal(node, break_s
     assert (found.seq, found.warning) == (SEQ, "")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("damage", ["unreadable", "zeros", "garbage"])
 @pytest.mark.parametrize("text", [b"distinvJ", b"shop", b"stored"])
 async def test_damage_to_the_journal_before_the_store_costs_nothing(

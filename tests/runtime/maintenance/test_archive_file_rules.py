@@ -38,6 +38,7 @@ def test_history_can_be_archived_as_soon_as_its_keys_have_expired(store, tmp_pat
     assert archive_store(store, 7, tmp_path / "old").seq == 6
 
 
+@pytest.mark.slow
 def test_archive_of_an_earlier_attempt_is_synced_before_it_is_relied_on(
     store, tmp_path, monkeypatch
 ):

@@ -41,6 +41,7 @@ async def sold_some(shop: FileCluster) -> str:
         return (await till.digest()).value
 
 
+@pytest.mark.slow
 async def test_backup_is_restored_as_a_new_cluster_that_others_join(tmp_path: Path) -> None:
     shop = FileCluster(tmp_path)
     digest = await sold_some(shop)
@@ -73,6 +74,7 @@ async def test_backup_works_while_the_server_runs(tmp_path: Path) -> None:
         assert saved.digest == (await till.digest()).value
 
 
+@pytest.mark.slow
 async def test_recovery_from_one_server_keeps_all_its_data(tmp_path: Path) -> None:
     shop = FileCluster(tmp_path)
     digest = await sold_some(shop)
@@ -104,6 +106,7 @@ async def make_lagging_store(shop: FileCluster, node: Path) -> str:
     return digest
 
 
+@pytest.mark.slow
 async def test_recover_keeps_entries_that_are_only_in_the_journal(tmp_path: Path) -> None:
     shop, node = FileCluster(tmp_path, expect=1), tmp_path / "node-0"
     digest = await make_lagging_store(shop, node)
@@ -114,6 +117,7 @@ async def test_recover_keeps_entries_that_are_only_in_the_journal(tmp_path: Path
     assert found.position == seen.position, "recover must match what inspect reported"
 
 
+@pytest.mark.slow
 async def test_store_without_voters_is_recovered_from_the_journal(tmp_path: Path) -> None:
     shop, node = FileCluster(tmp_path, expect=1), tmp_path / "node-0"
     async with running(shop.server(0)), shop.client() as till:
@@ -125,6 +129,7 @@ async def test_store_without_voters_is_recovered_from_the_journal(tmp_path: Path
     assert recover(node).seq == 1
 
 
+@pytest.mark.slow
 async def test_recover_rejects_a_store_that_differs_from_the_journal(tmp_path: Path) -> None:
     """Both are in term 1, but the store comes from a cluster with a different history."""
     one, other = FileCluster(tmp_path / "one", expect=1), FileCluster(tmp_path / "b", expect=1)
@@ -170,6 +175,7 @@ async def assert_server_does_not_start(shop: FileCluster, node: Path) -> None:
     assert not node.exists()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "error",
     sweep([Stop(), OSError(errno.EIO, "Input/output error")], default=1),
@@ -231,6 +237,7 @@ async def interrupted(tmp_path: Path, patch: pytest.MonkeyPatch) -> tuple[FileCl
     return shop, node
 
 
+@pytest.mark.slow
 async def test_recovery_does_not_replace_a_directory_created_meanwhile(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -246,6 +253,7 @@ async def test_recovery_does_not_replace_a_directory_created_meanwhile(
     assert recover(node).seq == 3
 
 
+@pytest.mark.slow
 async def test_recovery_replaces_a_directory_with_only_a_lock_file(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -255,6 +263,7 @@ async def test_recovery_replaces_a_directory_with_only_a_lock_file(
     assert recover(node).seq == 3
 
 
+@pytest.mark.slow
 async def test_recovery_preserves_owner_and_permissions(tmp_path: Path) -> None:
     """`sudo distinv recover` must not leave a root-owned, world-readable directory."""
     shop, node = FileCluster(tmp_path, expect=1), tmp_path / "node-0"
@@ -270,6 +279,7 @@ async def test_recovery_preserves_owner_and_permissions(tmp_path: Path) -> None:
         assert (path.stat().st_uid, path.stat().st_mode & 0o777) == (owner, wanted), path
 
 
+@pytest.mark.slow
 async def test_recovery_ignores_unrelated_files(tmp_path: Path) -> None:
     shop, node = FileCluster(tmp_path, expect=1), tmp_path / "node-0"
     await make_lagging_store(shop, node)
@@ -280,6 +290,7 @@ async def test_recovery_ignores_unrelated_files(tmp_path: Path) -> None:
     assert (node / "nowhere").is_symlink()
 
 
+@pytest.mark.slow
 async def test_mount_point_is_rejected_before_anything_is_copied(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -294,6 +305,7 @@ async def test_mount_point_is_rejected_before_anything_is_copied(
     assert sorted(tmp_path.iterdir()) == before
 
 
+@pytest.mark.slow
 async def test_missing_journal_error_suggests_backup_and_restore(tmp_path: Path) -> None:
     shop, node = FileCluster(tmp_path, expect=1), tmp_path / "node-0"
     await make_lagging_store(shop, node)
@@ -305,6 +317,7 @@ async def test_missing_journal_error_suggests_backup_and_restore(tmp_path: Path)
     assert restore(tmp_path / "backup", tmp_path / "node-9").seq == 1
 
 
+@pytest.mark.slow
 async def test_backup_never_overwrites_an_existing_path(tmp_path: Path) -> None:
     """This includes an unrelated FILE.part and a dangling symbolic link."""
     shop, node = FileCluster(tmp_path, expect=1), tmp_path / "node-0"
@@ -320,6 +333,7 @@ async def test_backup_never_overwrites_an_existing_path(tmp_path: Path) -> None:
     assert {path.name for path in tmp_path.iterdir()} == {"node-0", "backup", "backup.part", "link"}
 
 
+@pytest.mark.slow
 async def test_backup_keeps_a_file_created_while_it_runs(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -340,6 +354,7 @@ async def test_backup_keeps_a_file_created_while_it_runs(
     assert restore(tmp_path / "second", tmp_path / "node-9").seq == 3
 
 
+@pytest.mark.slow
 async def test_backup_of_a_damaged_store_fails(tmp_path: Path) -> None:
     """A backup that cannot be restored must not be reported as successful."""
     shop, node = FileCluster(tmp_path, expect=1), tmp_path / "node-0"
@@ -353,6 +368,7 @@ async def test_backup_of_a_damaged_store_fails(tmp_path: Path) -> None:
     assert [path.name for path in tmp_path.iterdir()] == ["node-0"]
 
 
+@pytest.mark.slow
 async def test_recover_and_restore_keep_sibling_directories(tmp_path: Path) -> None:
     """An operator's own copies must not be mistaken for temporary directories."""
     shop, node = FileCluster(tmp_path, expect=1), tmp_path / "node-0"
@@ -368,6 +384,7 @@ async def test_recover_and_restore_keep_sibling_directories(tmp_path: Path) -> N
     assert not list(tmp_path.glob(".node*")), "no temporary directory may remain"
 
 
+@pytest.mark.slow
 async def test_half_installed_snapshot_blocks_backup_and_recovery(tmp_path: Path) -> None:
     shop, node = FileCluster(tmp_path, expect=1), tmp_path / "node-0"
     await make_lagging_store(shop, node)
@@ -381,6 +398,7 @@ async def test_half_installed_snapshot_blocks_backup_and_recovery(tmp_path: Path
     assert recover(node).seq == 3
 
 
+@pytest.mark.slow
 async def test_backup_and_restore_reject_invalid_sources_and_targets(tmp_path: Path) -> None:
     shop = FileCluster(tmp_path, expect=1)
     async with running(shop.server(0)):

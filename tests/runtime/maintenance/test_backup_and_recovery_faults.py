@@ -74,6 +74,7 @@ def interrupt(node: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 # --- concurrent servers -------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 async def test_server_rechecks_for_a_recovery_after_locking(
     node: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -100,6 +101,7 @@ async def test_server_rechecks_for_a_recovery_after_locking(
     assert recover(node).seq == 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("goes_on", [False, True])
 def test_old_directory_stays_locked_until_the_new_one_is_in_place(
     goes_on: bool, node: Path, monkeypatch: pytest.MonkeyPatch
@@ -119,6 +121,7 @@ def test_old_directory_stays_locked_until_the_new_one_is_in_place(
     assert len(refused) == 1
 
 
+@pytest.mark.slow
 def test_interrupted_recovery_blocks_restore_and_backup(
     node: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -133,6 +136,7 @@ def test_interrupted_recovery_blocks_restore_and_backup(
     assert recover(node).seq == 2
 
 
+@pytest.mark.slow
 def test_backup_retries_if_the_store_is_replaced(
     node: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -151,6 +155,7 @@ def test_backup_retries_if_the_store_is_replaced(
     assert copied[0] != copied[1]
 
 
+@pytest.mark.slow
 async def test_inspect_does_not_modify_the_directory(node: Path, tmp_path: Path) -> None:
     """Even creating the lock file would fail on a read-only disk."""
 
@@ -173,6 +178,7 @@ async def test_inspect_does_not_modify_the_directory(node: Path, tmp_path: Path)
 # --- OS errors ------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_failed_rename_leaves_no_temporary_files(
     node: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -187,6 +193,7 @@ def test_failed_rename_leaves_no_temporary_files(
     assert [path.name for path in tmp_path.iterdir()] == ["node-0"]
 
 
+@pytest.mark.slow
 def test_full_disk_error_does_not_advise_restarting_a_server(
     node: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -220,6 +227,7 @@ def test_full_disk_error_names_the_copy_destination(
     assert [path.name for path in tmp_path.iterdir()] == ["node-0"]
 
 
+@pytest.mark.slow
 def test_backup_on_a_full_disk_fails_and_is_removed(
     node: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -237,6 +245,7 @@ def test_backup_on_a_full_disk_fails_and_is_removed(
     assert [path.name for path in tmp_path.iterdir()] == ["node-0"]
 
 
+@pytest.mark.slow
 def test_backup_fails_cleanly_if_linking_it_fails(
     node: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -252,6 +261,7 @@ def test_backup_fails_cleanly_if_linking_it_fails(
 # --- ownership and permissions --------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_recovery_never_widens_permissions(node: Path) -> None:
     """The journal keeps its own mode, even if the store's mode is more permissive."""
     node.chmod(0o750)
@@ -266,6 +276,7 @@ def test_recovery_never_widens_permissions(node: Path) -> None:
     assert modes["lock"] == 0o600
 
 
+@pytest.mark.slow
 def test_restore_keeps_owner_and_mode_of_an_empty_directory(node: Path, tmp_path: Path) -> None:
     back_up(node, tmp_path / "backup")
     target = tmp_path / "new"
@@ -304,6 +315,7 @@ def test_restore_stops_at_the_first_problem(
         restore(node / "store.sqlite3", tmp_path / "new")
 
 
+@pytest.mark.slow
 def test_damaged_store_error_names_the_original_path(node: Path, tmp_path: Path) -> None:
     """The temporary copy no longer exists when the user reads the error."""
     with closing(sqlite3.connect(node / "store.sqlite3")) as database:
@@ -314,6 +326,7 @@ def test_damaged_store_error_names_the_original_path(node: Path, tmp_path: Path)
     assert [path.name for path in tmp_path.iterdir()] == ["node-0"]
 
 
+@pytest.mark.slow
 def test_store_of_a_later_release_is_not_reported_as_damaged(node: Path, tmp_path: Path) -> None:
     """The advice for a damaged store is to empty the directory."""
     with closing(sqlite3.connect(node / "store.sqlite3")) as database:
@@ -336,6 +349,7 @@ def spoil(node: Path) -> None:
     path.write_bytes(data)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("damage", [empty, spoil])
 def test_damaged_journal_error_suggests_backup_and_restore(
     damage: Callable[[Path], None], node: Path, tmp_path: Path

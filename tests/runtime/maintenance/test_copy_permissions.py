@@ -74,6 +74,7 @@ def by_restoring(store: Path) -> Path:
     return restore(store, store.with_name("node"), cluster_name="shop").path
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mode", [0o600, 0o640, 0o644], ids=oct)
 @pytest.mark.parametrize("copy", [by_method, by_command, by_archiving, by_salvaging, by_restoring])
 def test_copy_is_as_readable_as_the_store(
@@ -119,6 +120,7 @@ def test_private_store_can_be_backed_up_to_a_disk_without_modes(
     assert by_method(store).exists()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("directory_mode", "store_mode", "expected"),
     [(0o755, 0o644, 0o644), (0o711, 0o644, 0o644), (0o755, 0o600, 0o600), (0o700, 0o644, 0o600)],
@@ -133,6 +135,7 @@ def test_backup_of_a_server_respects_its_directory_and_its_store(
     assert mode_of(back_up(node, tmp_path / "copy").path) == expected
 
 
+@pytest.mark.slow
 @pytest.mark.anyio
 async def test_downloaded_backup_follows_the_umask(tmp_path: Path) -> None:
     async with MemoryCluster() as cluster, cluster.client() as client:

@@ -40,7 +40,7 @@ from distinv.testing.cluster import quick
 from distinv.wire.keyring import make_credential
 from distinv.wire.messages import SnapshotPart, SnapshotPull
 
-pytestmark = pytest.mark.anyio
+pytestmark = [pytest.mark.anyio, pytest.mark.slow]
 
 DISK_USAGE = shutil.disk_usage
 KEY = new_key()

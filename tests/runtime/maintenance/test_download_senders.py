@@ -18,7 +18,7 @@ from distinv.runtime.maintenance.download import download_backup
 from distinv.testing import MemoryCluster
 from distinv.testing.cluster import quick
 
-pytestmark = pytest.mark.anyio
+pytestmark = [pytest.mark.anyio, pytest.mark.slow]
 
 
 @pytest.fixture

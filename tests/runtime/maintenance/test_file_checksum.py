@@ -56,6 +56,7 @@ def test_damaged_header_or_length_does_not_hide_the_checksum(
         assert answer(READERS[reader], data) is None
 
 
+@pytest.mark.slow
 def test_file_opened_as_a_store_keeps_working_and_can_be_backed_up(path: Path) -> None:
     InventoryStore(path).close()
     for on_hand in (17, 16):
@@ -106,6 +107,7 @@ def outvote(store: Path) -> None:
     store.with_name("outvoted").touch()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("damage", [change_a_level, outvote])
 def test_backup_and_verify_advise_keeping_a_damaged_store(
     path: Path, damage: Callable[[Path], None], capsys: pytest.CaptureFixture[str]

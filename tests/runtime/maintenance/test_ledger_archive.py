@@ -65,6 +65,7 @@ def references(path: Path, **filters: Any) -> list[str | None]:
     return [entry.reference for entry in read_ledger(path, 0, **filters)]
 
 
+@pytest.mark.slow
 def test_yearly_archives_together_hold_the_whole_history(store: Path, tmp_path: Path) -> None:
     first, second = tmp_path / "2020", tmp_path / "2021"
     assert archive_store(store, new_year(2020), first) is None
@@ -81,6 +82,7 @@ def test_yearly_archives_together_hold_the_whole_history(store: Path, tmp_path: 
     assert {path.name for path in tmp_path.iterdir()} == {"2020", "2021", "shop.db", "shop.db.lock"}
 
 
+@pytest.mark.slow
 def test_interrupted_run_is_repeated_without_changing_the_file(
     store: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -98,6 +100,7 @@ def test_interrupted_run_is_repeated_without_changing_the_file(
     assert (len(references(store)), path.read_bytes()) == (3, saved)
 
 
+@pytest.mark.slow
 def test_too_recent_date_removes_nothing_and_can_be_corrected(store: Path, tmp_path: Path) -> None:
     with pytest.raises(Rejected, match=r"latest date .* Nothing was removed"):
         archive_store(store, new_year(3000), tmp_path / "old")
@@ -106,6 +109,7 @@ def test_too_recent_date_removes_nothing_and_can_be_corrected(store: Path, tmp_p
     assert archive_store(store, new_year(2021), tmp_path / "old").seq == 2
 
 
+@pytest.mark.slow
 def test_only_a_matching_intact_archive_is_reused(store: Path, tmp_path: Path) -> None:
     (tmp_path / "text").write_text("not a store")
     for path in (store, tmp_path, tmp_path / "text"):
@@ -133,6 +137,7 @@ def test_damaged_store_is_not_archived(store: Path, tmp_path: Path) -> None:
     assert not (tmp_path / "old").exists()
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(sqlite3.sqlite_version_info < (3, 27), reason="needs VACUUM INTO")
 def test_copies_leave_out_the_freed_space(tmp_path: Path) -> None:
     store, copy = tmp_path / "shop.db", tmp_path / "copy"
@@ -148,6 +153,7 @@ def test_copies_leave_out_the_freed_space(tmp_path: Path) -> None:
     assert (verify(copy).seq, verify(copy).problems) == (5, ())
 
 
+@pytest.mark.slow
 def test_restore_until_starts_from_the_opening_balances(store: Path, tmp_path: Path) -> None:
     archive_store(store, new_year(2021), tmp_path / "old")
     with pytest.raises(ConfigError, match="restore the archive file"):
@@ -159,6 +165,7 @@ def test_restore_until_starts_from_the_opening_balances(store: Path, tmp_path: P
             assert restored.level("MUG").on_hand == mugs
 
 
+@pytest.mark.slow
 def test_import_after_the_horizon_can_be_undone(store: Path, tmp_path: Path) -> None:
     archive_store(store, new_year(2023), tmp_path / "old")
     (tmp_path / "in.csv").write_text("sku,quantity\nMUG,7\n")

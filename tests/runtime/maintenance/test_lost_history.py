@@ -116,6 +116,7 @@ async def go_back(site, backup, *, sales=12):
             await client.ship({"TEA": 1})
 
 
+@pytest.mark.slow
 class TestSharedLog:
     @pytest.fixture
     def anyio_backend(self):

@@ -66,6 +66,7 @@ async def killed_server(folder, count):
         return shutil.copytree(folder / "node-0", folder / "killed"), digest
 
 
+@pytest.mark.slow
 async def test_other_tools_refer_to_salvage(plant_bug, tmp_path):
     node, _ = await killed_server(tmp_path, 1)
     plant_bug()
@@ -79,6 +80,7 @@ async def test_other_tools_refer_to_salvage(plant_bug, tmp_path):
     assert "distinv salvage DIR" in verify(node).warning
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["sole voter", "undecided entries", "compacted journal"])
 async def test_salvage_saves_the_state_before_the_crash(kind, plant_bug, tmp_path, capsys):
     if kind == "compacted journal":

@@ -110,6 +110,7 @@ def test_result_equals_the_store_just_before_that_command(seed: int, tmp_path: P
         assert info.time_us <= time_us
 
 
+@pytest.mark.slow
 def test_reopened_order_does_not_pass_for_one_with_a_single_commit(tmp_path: Path) -> None:
     with InventoryStore(tmp_path / "backup") as store:
         store.execute([calls.put_item("MUG"), calls.receive({"MUG": 2})])
@@ -123,6 +124,7 @@ def test_reopened_order_does_not_pass_for_one_with_a_single_commit(tmp_path: Pat
         store.execute([together([ReleaseIfHeld(paid.id, commits=1)], None)])
 
 
+@pytest.mark.slow
 def test_restore_warns_until_the_limits_of_protocol_1_are_recorded(tmp_path: Path) -> None:
     server = Server(tmp_path / "backup", 1, keys_kept_us=90 * DAY_US)
     for sku in "AB":
@@ -155,6 +157,7 @@ def backup(tmp_path: Path) -> Path:
     return tmp_path / "backup"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("until", [4, datetime_of(START_US + 4_000_000)])
 def test_named_command_and_its_key_are_dropped(backup: Path, until: Any) -> None:
     phases = set()
@@ -170,6 +173,7 @@ def test_named_command_and_its_key_are_dropped(backup: Path, until: Any) -> None
         assert (again.replayed, again.levels[0].available) == (False, 2)
 
 
+@pytest.mark.slow
 def test_dropped_numbers_are_not_reused_even_if_the_clock_is_wrong(
     backup: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -189,6 +193,7 @@ def test_dropped_numbers_are_not_reused_even_if_the_clock_is_wrong(
         assert store.receive({"MUG": 1}).seq > later
 
 
+@pytest.mark.slow
 def test_expired_key_that_a_dropped_command_reused_passes_verify(tmp_path: Path) -> None:
     server = Server(tmp_path / "backup", 2, keys_forgotten=1)
     for key in "abcdef":
@@ -199,6 +204,7 @@ def test_expired_key_that_a_dropped_command_reused_passes_verify(tmp_path: Path)
     assert restored(server.path, 7).seq == 6
 
 
+@pytest.mark.slow
 def test_reservation_from_before_the_first_timestamp_keeps_its_deadline(tmp_path: Path) -> None:
     server = Server(tmp_path / "backup", 1)
     server.now_us = 0
@@ -211,6 +217,7 @@ def test_reservation_from_before_the_first_timestamp_keeps_its_deadline(tmp_path
     assert contents(restored(server.path, 3).path) == expected
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("until", "message"),
     [
@@ -266,6 +273,7 @@ def test_numbers_cannot_be_kept(backup: Path) -> None:
         restored(backup, 4, keep_numbers=True)
 
 
+@pytest.mark.slow
 def test_keys_work_after_going_back_before_a_wrong_clock(tmp_path: Path) -> None:
     """Changing a limit records which keys have expired, here at a time that is a year ahead."""
     server = Server(tmp_path / "backup", 3)
@@ -292,6 +300,7 @@ with reporting_to(lambda phase, *_: phase == sys.argv[1] and os.kill(os.getpid()
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("phase", ["rebuilding the indexes", "creating the cluster"])
 def test_killed_restore_leaves_only_the_unchanged_backup(backup: Path, phase: str) -> None:
     before = backup.read_bytes()

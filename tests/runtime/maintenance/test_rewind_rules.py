@@ -61,6 +61,7 @@ def backup(log, tmp_path_factory):
     return log.store(tmp_path_factory.mktemp("rewind") / "backup")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seq", [2, 6, 10])
 def test_rewound_store_has_the_rows_that_it_had_after_its_last_command(log, backup, tmp_path, seq):
     store = shutil.copy(backup, tmp_path / "copy")
@@ -71,6 +72,7 @@ def test_rewound_store_has_the_rows_that_it_had_after_its_last_command(log, back
     assert rows_of(store, "sessions") == {"sessions": []}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("later_us", "expiries"), [(0, 0), (1, 1)])
 def test_expiry_is_kept_only_if_it_precedes_the_time(tmp_path, later_us, expiries):
     log = Log(calls.put_item("MUG"), calls.receive({"MUG": 1}), calls.reserve({"MUG": 1}, ttl=1))
@@ -82,6 +84,7 @@ def test_expiry_is_kept_only_if_it_precedes_the_time(tmp_path, later_us, expirie
     assert state_of(store).time_us == time_of(5 + expiries)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("until", [3, 4])
 def test_archived_keys_stay_expired_after_a_rewind(tmp_path, until):
     receipts = [calls.receive({"MUG": 1}, idempotency_key=key) for key in "abc"]

@@ -61,6 +61,7 @@ def ids_in(store, table):
 # --- a whole history ----------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_replay_gives_the_same_signals_and_stocked_locations(tmp_path, new):
     skus = ["at", "above", "held", "paid", "waiting", "none", "one", "elsewhere"]
     log = Log(
@@ -99,6 +100,7 @@ def test_sessions_and_keys_without_checksums_are_doubted_if_the_stock_is_right(s
     assert rows_of(new, "ledger_references") == {"ledger_references": [("order", 4)]}
 
 
+@pytest.mark.slow
 def test_change_of_a_unit_still_limits_reversals(salvaged, new):
     emptied = calls.ship({"MUG": 10})
     log = Log(*STOCKED, emptied, calls.put_item("MUG", unit="box"))
@@ -107,6 +109,7 @@ def test_change_of_a_unit_still_limits_reversals(salvaged, new):
         store.reverse(4)
 
 
+@pytest.mark.slow
 def test_lost_sessions_are_reported_but_cost_no_stock(salvaged, new):
     found = salvaged(Log(*STOCKED), "DELETE FROM sessions")
     assert found == Salvaged((), ("sessions",), cluster_name="shop", seq=3)
@@ -115,6 +118,7 @@ def test_lost_sessions_are_reported_but_cost_no_stock(salvaged, new):
 # --- a history with gaps ------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_gaps_name_their_seqs_and_the_times_around_them(salvaged, new):
     found = salvaged(Log(*STOCKED, *[sale()] * 5), lose(1, 4, 5, 8))
     assert found.lost == (
@@ -125,6 +129,7 @@ def test_gaps_name_their_seqs_and_the_times_around_them(salvaged, new):
     assert (found.seq, found.recount, stock_in(new)["MUG"]) == (9, (), (5, 0, 0))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kept_in", ["index", "table"])
 def test_keys_of_lost_commands_stay_in_force(salvaged, new, kept_in):
     sales = [sale(key=key) for key in "abc"]
@@ -140,18 +145,21 @@ def test_keys_of_lost_commands_stay_in_force(salvaged, new, kept_in):
                 store.ship({"MUG": 1}, idempotency_key=key)
 
 
+@pytest.mark.slow
 def test_one_lost_key_is_reported(salvaged):
     log = Log(*STOCKED, *[sale(key=key) for key in "abc"], keys_max=100)
     found = salvaged(log, lose(5, 6), "DELETE FROM keys WHERE key = 'c'", LOSE_KEY_INDEX)
     assert (found.incomplete, [gap.keys_kept for gap in found.lost]) == (("keys",), [False])
 
 
+@pytest.mark.slow
 def test_guess_from_before_a_gap_is_proved_by_its_total(salvaged, new):
     found = salvaged(Log(*STOCKED, sale()), lose(4), "DELETE FROM levels WHERE sku = 'CUP'")
     assert (found.rebuilt, found.incomplete, found.recount) == (("levels",), (), ())
     assert stock_in(new)["CUP"] == (10, 0, 0)
 
 
+@pytest.mark.slow
 def test_level_that_changed_after_the_last_gap_stays_on_sale(salvaged, new):
     unseen = sale("CUP"), sale(), calls.reserve({"MUG": 2}), calls.reserve({"MUG": 3}, commit=True)
     found = salvaged(Log(*STOCKED, calls.execute(unseen), sale()), lose(4), "DELETE FROM levels")
@@ -160,6 +168,7 @@ def test_level_that_changed_after_the_last_gap_stays_on_sale(salvaged, new):
     assert [row[5] for row in rows_of(new, "levels")["levels"]] == [found.seq, 5], "the versions"
 
 
+@pytest.mark.slow
 def test_outdated_row_is_replaced_by_its_later_version(tmp_path, new):
     log = Log(*STOCKED, calls.put_item("JUG"), sale())
     earlier = log.store(tmp_path / "earlier", 5)
@@ -170,6 +179,7 @@ def test_outdated_row_is_replaced_by_its_later_version(tmp_path, new):
     assert stock_in(new) == {"CUP": (10, 0, 0), "MUG": (9, 0, 0)}
 
 
+@pytest.mark.slow
 def test_levels_of_lost_reservations_keep_only_the_units_of_the_others(salvaged, new):
     lost = calls.execute([calls.reserve({"MUG": 2}), calls.reserve({"CUP": 3}, commit=True)])
     log = Log(*STOCKED, calls.reserve({"MUG": 1}), lost)
@@ -181,6 +191,7 @@ def test_levels_of_lost_reservations_keep_only_the_units_of_the_others(salvaged,
         assert store.reserve({"CUP": 1}).id == 4
 
 
+@pytest.mark.slow
 def test_reservation_that_may_have_ended_unrecorded_is_not_revived(salvaged, new):
     log = Log(
         *STOCKED,
@@ -196,6 +207,7 @@ def test_reservation_that_may_have_ended_unrecorded_is_not_revived(salvaged, new
     assert (ids_in(new, "reservations"), stock_in(new)["MUG"]) == ([2, 3], (9, 2, 3))
 
 
+@pytest.mark.slow
 def test_stocktake_that_may_lack_lines_is_dropped_and_its_id_not_reused(salvaged, new):
     counted = calls.record_count(1, {"MUG": 7}), calls.record_count(1, {"CUP": 7})
     found = salvaged(Log(*STOCKED, calls.open_count(), *counted), lose(5), "DELETE FROM counts")
@@ -204,6 +216,7 @@ def test_stocktake_that_may_lack_lines_is_dropped_and_its_id_not_reused(salvaged
         assert store.open_count().id == 2
 
 
+@pytest.mark.slow
 def test_finished_stocktake_keeps_the_lines_that_the_history_has_lost(tmp_path, new):
     counted = calls.record_count(1, {"MUG": 7}), calls.apply_count(1)
     old = Log(*STOCKED, calls.open_count(), *counted).store(tmp_path / "old")
@@ -212,6 +225,7 @@ def test_finished_stocktake_keeps_the_lines_that_the_history_has_lost(tmp_path, 
     assert rows_of(new, "counts") == rows_of(old, "counts")
 
 
+@pytest.mark.slow
 def test_stock_of_a_lost_item_or_location_is_taken_off_sale(salvaged, new):
     created = calls.execute([calls.put_item("JUG"), calls.put_location("back")])
     log = Log(
@@ -230,6 +244,7 @@ def test_stock_of_a_lost_item_or_location_is_taken_off_sale(salvaged, new):
         assert sellable == {"back": False, "main": True, "side": True}
 
 
+@pytest.mark.slow
 def test_order_can_be_shipped_although_its_level_is_lost(salvaged, new):
     log = Log(calls.put_item("MUG"), calls.receive({"MUG": 9}), calls.reserve({"MUG": 2}))
     found = salvaged(log, lose(2, 3), "DELETE FROM levels")
@@ -239,12 +254,14 @@ def test_order_can_be_shipped_although_its_level_is_lost(salvaged, new):
         assert store.level("MUG").on_hand == 0
 
 
+@pytest.mark.slow
 def test_command_whose_reversal_may_be_lost_cannot_be_reversed_again(salvaged, new):
     salvaged(Log(*STOCKED, sale(), calls.reverse(4)), lose(5), "DELETE FROM reversals")
     with opened(new) as store, pytest.raises(errors.Rejected, match="lost to damage"):
         store.reverse(4)
 
 
+@pytest.mark.slow
 def test_second_salvage_keeps_the_losses_of_the_first(salvaged, new, tmp_path):
     first = salvaged(Log(*STOCKED, calls.reserve({"MUG": 1}), calls.release(1), sale()), lose(6))
     with opened(new) as store:
@@ -256,6 +273,7 @@ def test_second_salvage_keeps_the_losses_of_the_first(salvaged, new, tmp_path):
     assert (point.seq, point.gaps, point.last_reservation) == (9, first.lost, 1)
 
 
+@pytest.mark.slow
 def test_older_store_moves_to_the_newest_format_only_after_a_gap(tmp_path, new):
     old = Log(*STOCKED, sale(), sale(), protocol=3, ledger_block_rows=2).store(tmp_path / "old")
     salvage(old, tmp_path / "whole")
@@ -267,6 +285,7 @@ def test_older_store_moves_to_the_newest_format_only_after_a_gap(tmp_path, new):
         assert (state_of(path).protocol, schema) == (protocol, SCHEMA_OF_PROTOCOL[protocol])
 
 
+@pytest.mark.slow
 def test_frames_that_ruin_the_store_are_left_out_with_a_warning(tmp_path, new, monkeypatch):
     def copy_readable(source, target):
         shutil.copy(source, target)
@@ -287,6 +306,7 @@ def test_frames_that_ruin_the_store_are_left_out_with_a_warning(tmp_path, new, m
 # --- the journal --------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("journaled", "damage", "is_exact"),
     [
@@ -331,6 +351,7 @@ def test_journal_is_applied_only_if_no_loss_can_change_an_outcome(
             salvage(node, new)
 
 
+@pytest.mark.slow
 def test_store_file_of_a_server_is_salvaged_without_its_journal(tmp_path, new):
     node = Log(*STOCKED, sale()).directory(tmp_path / "node", stored=5)
     found = salvage(node / STORE_FILE, new)
@@ -338,6 +359,7 @@ def test_store_file_of_a_server_is_salvaged_without_its_journal(tmp_path, new):
     assert salvage((node / STORE_FILE).rename(node / "copy"), tmp_path / "other").warning == ""
 
 
+@pytest.mark.slow
 def test_journal_replaces_the_store_only_if_it_leads_to_the_same_state(tmp_path, new):
     node = Log(*STOCKED, sale()).directory(tmp_path / "node")
     assert salvage(node, tmp_path / "first").rebuilt == ("everything, from the journal",)
@@ -352,6 +374,7 @@ def test_incomplete_journal_does_not_replace_a_store_of_unknown_length(tmp_path,
         salvage(node, new)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("stored", [5, 6])
 def test_crash_matters_only_after_the_end_of_the_store(tmp_path, new, monkeypatch, stored):
     log = Log(*STOCKED, sale(key="fatal"), sale())
@@ -374,6 +397,7 @@ def test_crash_matters_only_after_the_end_of_the_store(tmp_path, new, monkeypatc
 # --- refusals -----------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_open_store_is_not_salvaged(tmp_path, new):
     with opened(tmp_path / "old") as store:
         store.put_item("MUG")

@@ -111,6 +111,7 @@ def test_killed_command_leaves_nothing_behind(command: str, folder: Path) -> Non
     assert sorted(os.listdir(folder)) == ["backup", "node"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("ended_by", [signal.SIGTERM, signal.SIGHUP], ids=["TERM", "HUP"])
 def test_directory_is_removed_after_a_signal(ended_by: int, tmp_path: Path) -> None:
     folder = tmp_path / "-a $(name) with 'quotes' *"

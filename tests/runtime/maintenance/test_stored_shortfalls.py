@@ -53,6 +53,7 @@ def store(log, tmp_path):
     return log.store(tmp_path / "store")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", [2, 3, 7])
 def test_upgrade_adds_the_table_beside_a_table_of_the_user(tmp_path, protocol):
     log = Log(*STOCKED, protocol=protocol)
@@ -75,6 +76,7 @@ def test_snapshot_keeps_shortfalls(log, tmp_path):
         assert machine._tables.level("MUG", "main").shortfall == 4
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("until", "shortfalls"), [(None, {"JUG": 1, "MUG": 4}), (5, {"JUG": 1, "MUG": 3}), (3, {})]
 )
@@ -84,6 +86,7 @@ def test_restored_backup_has_the_shortfalls_of_its_last_command(log, tmp_path, u
     assert shortfalls_in(tmp_path / "new" / STORE_FILE) == shortfalls
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("until", "shortfall"), [(5, 5), (6, 3)])
 def test_restore_until_an_expiry_that_pays_off(tmp_path, until, shortfall):
     log = Log(*STOCKED, calls.reserve({"MUG": 2}, ttl=2), sold(MUG=5), sold(CUP=1))
@@ -92,6 +95,7 @@ def test_restore_until_an_expiry_that_pays_off(tmp_path, until, shortfall):
     assert info.dropped.commands == 1
 
 
+@pytest.mark.slow
 def test_archiving_keeps_a_shortfall_and_ends_at_a_command(tmp_path):
     store = tmp_path / "store"
     clock = Clock()
@@ -110,6 +114,7 @@ def test_archiving_keeps_a_shortfall_and_ends_at_a_command(tmp_path):
     assert shortfalls_in(tmp_path / "new") == {"JUG": 1, "MUG": 3}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("change", "problem"),
     [
@@ -128,6 +133,7 @@ def test_verify_finds_a_wrong_shortfall_with_a_valid_checksum(store, change, pro
     assert problem in read_with(store, first_problem)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("damage", [LOSE_SHORTFALL, f"UPDATE {SHORTFALLS} SET units = 2"])
 def test_scrub_and_startup_find_a_damaged_shortfall(store, damage):
     with closing(StateMachine(str(store))) as machine:
@@ -138,6 +144,7 @@ def test_scrub_and_startup_find_a_damaged_shortfall(store, damage):
         opened(store)
 
 
+@pytest.mark.slow
 def test_startup_finds_an_outdated_shortfall(log, store, tmp_path):
     earlier = log.store(tmp_path / "earlier", 6)
     copy_rows = f"REPLACE INTO {SHORTFALLS} SELECT * FROM earlier.{SHORTFALLS}"
@@ -146,6 +153,7 @@ def test_startup_finds_an_outdated_shortfall(log, store, tmp_path):
         opened(store)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("lost_seqs", "damage", "shortfall", "incomplete"),
     [

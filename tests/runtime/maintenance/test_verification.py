@@ -60,6 +60,7 @@ def hide_from_checksums(path: Path) -> None:
         renew_checksums(database, read_state(database))
 
 
+@pytest.mark.slow
 def test_consistent_store_has_no_problems(path: Path) -> None:
     found = verify(path)
     assert (found.problems, found.seq, found.records) == ((), 17, 17)
@@ -93,6 +94,7 @@ CORRUPTIONS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("statement", "told"), CORRUPTIONS.values(), ids=CORRUPTIONS)
 def test_every_corruption_is_found(path: Path, statement: str, told: str) -> None:
     with closing(sqlite3.connect(path)) as database, database:
@@ -103,6 +105,7 @@ def test_every_corruption_is_found(path: Path, statement: str, told: str) -> Non
     assert any(told in problem for problem in problems), problems
 
 
+@pytest.mark.slow
 def test_rewritten_ledger_row_is_found(path: Path) -> None:
     """A receipt of 100 is changed to 90, and the level is adjusted to match."""
     with closing(sqlite3.connect(path)) as database, database:
@@ -117,6 +120,7 @@ def test_rewritten_ledger_row_is_found(path: Path) -> None:
     assert any("seq 6" in problem for problem in verify(path).problems)
 
 
+@pytest.mark.slow
 def test_flipped_bits_are_found(path: Path) -> None:
     data = bytearray(path.read_bytes())
     at = data.rindex(b"item A")
@@ -129,6 +133,7 @@ def test_flipped_bits_are_found(path: Path) -> None:
     assert verify(path).problems
 
 
+@pytest.mark.slow
 @pytest.mark.anyio
 async def test_verify_works_while_the_server_runs(tmp_path: Path) -> None:
     shop = FileCluster(tmp_path, expect=1)
@@ -140,6 +145,7 @@ async def test_verify_works_while_the_server_runs(tmp_path: Path) -> None:
         assert (found.problems, found.seq) == ((), 2)
 
 
+@pytest.mark.slow
 @pytest.mark.anyio
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])
 async def test_idle_server_shrinks_its_wal_after_a_long_reader(
@@ -189,6 +195,7 @@ def test_verify_needs_no_more_memory_for_a_longer_history(tmp_path: Path) -> Non
     assert peak_after_carts(4_000) - peak_after_carts(1_000) < 3_000 * 50
 
 
+@pytest.mark.slow
 def test_running_out_of_memory_is_not_reported_as_damage(
     path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -81,6 +81,7 @@ async def test_cluster_grows_and_shrinks_while_serving(tmp_path: Path) -> None:
         assert len(await digests(servers, inventory)) == 1
 
 
+@pytest.mark.slow
 async def test_last_server_cannot_leave(tmp_path: Path) -> None:
     shop = FileCluster(tmp_path, expect=1, config=brisk())
     async with running(shop.server(0)) as (server,), shop.client() as inventory:
@@ -90,6 +91,7 @@ async def test_last_server_cannot_leave(tmp_path: Path) -> None:
         assert server.is_leader
 
 
+@pytest.mark.slow
 @both_loops
 async def test_leave_fails_without_a_leader(tmp_path: Path) -> None:
     shop = FileCluster(tmp_path, config=brisk())
@@ -139,6 +141,7 @@ async def test_disk_failure_during_leave_is_reported(tmp_path: Path) -> None:
                 await servers[0].leave()
 
 
+@pytest.mark.slow
 async def test_leave_fails_on_a_stopped_server(tmp_path: Path) -> None:
     shop = FileCluster(tmp_path, config=brisk())
     async with running(shop.server(0), shop.server(1), shop.server(2)) as servers:

@@ -20,6 +20,7 @@ def anyio_backend(virtual_time, monkeypatch):
     return virtual_time
 
 
+@pytest.mark.slow
 @pytest.mark.anyio
 async def test_relay_reports_only_a_namesake_that_has_data(tmp_path):
     cluster = FileCluster(tmp_path, None)

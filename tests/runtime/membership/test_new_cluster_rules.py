@@ -37,6 +37,7 @@ def backup(log, tmp_path_factory):
     return log.store(tmp_path_factory.mktemp("restore") / "backup")
 
 
+@pytest.mark.slow
 def test_restore_is_durable_and_skips_the_numbers_of_the_old_cluster(backup, tmp_path, monkeypatch):
     syncs, phases = Syncs(monkeypatch), set()
     with reporting_to(lambda phase, *_: phases.add(phase)):
@@ -75,6 +76,7 @@ def test_outvoted_store_is_refused_before_anything_is_written(log, tmp_path):
     assert names_in(tmp_path) == ["node"]
 
 
+@pytest.mark.slow
 def test_each_step_of_a_recovery_is_durable_before_the_next(log, tmp_path, monkeypatch):
     node = log.directory(tmp_path / "node", stored=4)
     syncs, rename, steps = Syncs(monkeypatch), Path.rename, []
@@ -135,6 +137,7 @@ def test_restore_refuses_its_target_before_it_reads_the_backup(tmp_path):
             restore(unread, target)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_taken", [True, False])
 def test_failed_rename_blames_only_a_target_that_was_filled_meanwhile(
     backup, tmp_path, monkeypatch, is_taken

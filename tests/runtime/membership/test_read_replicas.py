@@ -17,7 +17,7 @@ from distinv.testing.cluster import MemoryCluster, quick
 from distinv.transport.api import Address
 from distinv.transport.memory import MemoryNetwork
 
-pytestmark = pytest.mark.anyio
+pytestmark = [pytest.mark.anyio, pytest.mark.slow]
 
 
 @pytest.fixture
@@ -78,7 +78,6 @@ async def grown(shop: NarrowCluster, stack: AsyncExitStack, count: int) -> list[
     return servers
 
 
-@pytest.mark.slow
 async def test_replica_reads_see_acknowledged_writes(tmp_path: Path) -> None:
     shop = NarrowCluster(tmp_path, brisk())
     async with AsyncExitStack() as stack:
@@ -117,7 +116,6 @@ def at(server: Cluster) -> list[Address]:
     return [server.address]
 
 
-@pytest.mark.slow
 async def test_replica_does_not_execute_commands(tmp_path: Path) -> None:
     shop = NarrowCluster(tmp_path, brisk(client_deadline_us=400_000))
     async with AsyncExitStack() as stack:
@@ -128,7 +126,6 @@ async def test_replica_does_not_execute_commands(tmp_path: Path) -> None:
             await client.put_item("a")
 
 
-@pytest.mark.slow
 async def test_replica_is_promoted_when_a_voter_is_lost() -> None:
     shop = MemoryCluster(4, config=brisk(evict_after_us=200_000))
     async with shop, shop.client() as inventory:

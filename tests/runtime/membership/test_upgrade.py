@@ -57,6 +57,7 @@ async def test_entry_from_a_newer_release_prevents_startup(tmp_path: Path) -> No
     assert stored(node) == before
 
 
+@pytest.mark.slow
 async def test_committed_command_from_a_newer_release_stops_the_server(
     tmp_path: Path,
 ) -> None:

@@ -43,6 +43,7 @@ def listed(server: Cluster) -> list[Address]:
     return [each.address for each in server.status().servers if each.address is not None]
 
 
+@pytest.mark.slow
 async def test_client_fails_over_to_the_advertised_address(shop: FileCluster) -> None:
     first, second = (
         shop.server(n, bind=inner[0], advertise=f"{host}:{port}")
@@ -59,6 +60,7 @@ async def test_client_fails_over_to_the_advertised_address(shop: FileCluster) ->
             assert (await till.receive({"MUG": 1})).seq == 2
 
 
+@pytest.mark.slow
 async def test_advertised_port_defaults_to_the_bound_one(shop: FileCluster) -> None:
     first, second = shop.server(0), shop.server(1, bind=":4800", advertise="192.0.2.1")
     async with running(first, second):

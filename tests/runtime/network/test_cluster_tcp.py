@@ -61,6 +61,7 @@ async def test_tcp_client_sells_through_a_change_of_leader(
         assert (await till.level("MUG")).on_hand == 3
 
 
+@pytest.mark.slow
 async def test_default_server_serves_udp_and_tcp_at_once(tmp_path: Path) -> None:
     async with (
         running(server(tmp_path, expect=1)) as (only,),

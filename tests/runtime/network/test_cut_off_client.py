@@ -15,7 +15,7 @@ from distinv.testing.cluster import TIMEOUT_S, CutNetwork
 from distinv.transport.api import Address
 from distinv.wire.key_file import key_print
 
-pytestmark = pytest.mark.anyio
+pytestmark = [pytest.mark.anyio, pytest.mark.slow]
 
 
 @pytest.fixture
@@ -45,7 +45,6 @@ async def _sell(inventory: InventoryClient, count: int) -> None:
         await inventory.ship({"MUG": 1}, reference="till")
 
 
-@pytest.mark.slow
 async def test_client_that_cannot_reach_the_leader_writes_through_followers() -> None:
     network = Firewall()
     async with MemoryCluster(network=network) as cluster, cluster.client("till") as inventory:
@@ -90,7 +89,6 @@ async def test_forwarded_command_tells_the_leader_which_cluster_key_was_used(mon
     assert set(seen) == {key_print(key)}
 
 
-@pytest.mark.slow
 async def test_forwarding_follows_a_leader_change() -> None:
     network = Firewall()
     async with MemoryCluster(network=network) as cluster, cluster.client("till") as inventory:

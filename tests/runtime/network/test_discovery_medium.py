@@ -46,6 +46,7 @@ def client(**settings: Any) -> InventoryClient:
     return InventoryClient("shop", config=config_of_its_own(), **settings)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("transport", "found"),
     [

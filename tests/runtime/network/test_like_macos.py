@@ -170,6 +170,7 @@ def test_linux_syncs_only_the_data_if_asked_to(monkeypatch):
     assert calls == ["data", "all"]
 
 
+@pytest.mark.slow
 def test_only_one_module_calls_fsync():
     paths = Path(distinv.__file__).parent.rglob("*.py")
     calling = [p.name for p in paths if re.search(rb"os\.f(data)?sync", p.read_bytes())]

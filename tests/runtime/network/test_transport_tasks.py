@@ -84,6 +84,7 @@ async def fail() -> None:
     raise OSError("the tunnel collapsed")
 
 
+@pytest.mark.slow
 @pytest.mark.anyio
 @both_loops
 async def test_servers_and_clients_work_over_a_transport_with_tasks(tmp_path: Path) -> None:
@@ -119,6 +120,7 @@ def test_transport_closes_when_the_loop_of_an_open_client_ends(backend: str) -> 
     assert sorted(plugin.made[0].events) == ["closed", "task ended"]
 
 
+@pytest.mark.slow
 @pytest.mark.anyio
 @both_loops
 async def test_tasks_outlive_the_cancellation_of_their_server(tmp_path: Path) -> None:
@@ -164,6 +166,7 @@ async def test_failed_task_interrupts_the_factory() -> None:
         await InventoryClient("shop", transport=never_ready).open()
 
 
+@pytest.mark.slow
 @pytest.mark.anyio
 @both_loops
 async def test_transport_may_exit_its_own_task_group_when_it_closes(tmp_path: Path) -> None:

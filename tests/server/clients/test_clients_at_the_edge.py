@@ -156,6 +156,7 @@ class EdgeCluster(VirtualCluster):
 # --- falling back ---------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_client_opens_no_connection_while_udp_works() -> None:
     shop = EdgeCluster()
     till = shop.directly([shop.follower])
@@ -167,6 +168,7 @@ def test_client_opens_no_connection_while_udp_works() -> None:
     assert till.dials == 0
 
 
+@pytest.mark.slow
 @either_transport
 def test_one_named_server_is_enough_to_outlive_it_behind_a_firewall(transport: str | None) -> None:
     shop = EdgeCluster()
@@ -178,6 +180,7 @@ def test_one_named_server_is_enough_to_outlive_it_behind_a_firewall(transport: s
     assert (shop.till.session.current_server, shop.transport) == (shop.leader.id, "tcp")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("outage_us", [0, 2 * SECOND])
 def test_client_falls_back_in_mid_session_and_returns_to_udp(outage_us: int) -> None:
     shop = EdgeCluster()
@@ -233,6 +236,7 @@ def test_server_reports_a_wrong_key_once_for_all_connections_of_a_host() -> None
     assert sorted(logged) == ["10.0.1.1", *["10.0.1.2"] * 3]
 
 
+@pytest.mark.slow
 def test_leader_crash_does_not_move_the_client_to_tcp() -> None:
     shop = EdgeCluster()
     shop.directly(shop.servers).has_udp = True
@@ -245,6 +249,7 @@ def test_leader_crash_does_not_move_the_client_to_tcp() -> None:
     assert [server.transport for server in shop.status().servers] == ["udp"] * 3
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("transport", "tried"), [(None, " over UDP and TCP."), ("tcp", " over TCP.")]
 )
@@ -257,6 +262,7 @@ def test_error_says_what_was_tried(transport: str | None, tried: str) -> None:
     assert len(till.sockets) < 10
 
 
+@pytest.mark.slow
 def test_chosen_udp_is_never_overridden() -> None:
     shop = EdgeCluster()
     till = shop.directly(shop.servers, "udp")
@@ -308,6 +314,7 @@ def test_client_follows_a_balancer_that_drops_its_connections(transport: str | N
         assert shop.sell(2) < 700 * MS
 
 
+@pytest.mark.slow
 def test_spare_connections_are_closed() -> None:
     shop = EdgeCluster()
     till = shop.balanced(None)
@@ -321,6 +328,7 @@ def test_spare_connections_are_closed() -> None:
 # --- tunnels --------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @either_transport
 def test_follower_forwards_through_a_tunnel_without_repeated_stalls(transport: str | None) -> None:
     shop = EdgeCluster()
@@ -335,6 +343,7 @@ def test_follower_forwards_through_a_tunnel_without_repeated_stalls(transport: s
     assert shop.sell(3) < SECOND
 
 
+@pytest.mark.slow
 def test_status_through_a_tunnel_tells_unchecked_from_down() -> None:
     shop = EdgeCluster()
     end = shop.follower
@@ -351,6 +360,7 @@ def test_status_through_a_tunnel_tells_unchecked_from_down() -> None:
     assert len(status.unchecked) == 1
 
 
+@pytest.mark.slow
 def test_request_for_the_leader_explains_the_tunnel() -> None:
     shop = EdgeCluster()
     end = shop.follower
@@ -373,6 +383,7 @@ def test_tunnel_at_the_leaders_own_address_leads_to_a_follower() -> None:
     assert end.engine.endpoint.stats.resets == till.endpoint.stats.resets == 0
 
 
+@pytest.mark.slow
 def test_stranger_at_an_advertised_loopback_address_is_ignored_through_a_tunnel() -> None:
     shop = EdgeCluster()
     end = shop.follower
@@ -387,6 +398,7 @@ def test_stranger_at_an_advertised_loopback_address_is_ignored_through_a_tunnel(
     assert [each.kind for each in till.session.traffic.take_notices()] == ["foreign_cluster"]
 
 
+@pytest.mark.slow
 def test_poll_is_resent_to_a_server_that_has_restarted() -> None:
     shop = EdgeCluster()
     shop.directly(shop.servers, "udp").has_udp = True

@@ -235,6 +235,7 @@ def test_every_client_message_has_a_case() -> None:
     assert {kind for kind, cases in CASES.items() if cases} == from_clients | WITH_CREDENTIAL
 
 
+@pytest.mark.slow
 @each_case
 def test_case_depends_on_the_credential_as_declared(kind: type, case: Case) -> None:
     shop = CredentialHarness("leader", "expired")
@@ -243,6 +244,7 @@ def test_case_depends_on_the_credential_as_declared(kind: type, case: Case) -> N
     assert (outcome(shop.till.send(message)) == case.revoked) == case.is_same_while_valid
 
 
+@pytest.mark.slow
 @each_case
 @each_role
 @each_ending
@@ -261,6 +263,7 @@ def test_request_with_an_ended_credential(
     assert shop.last_index == last_index + is_logged
 
 
+@pytest.mark.slow
 @each_role
 @each_ending
 def test_download_under_way_stops_when_the_credential_ends(role: str, ending: str) -> None:
@@ -274,6 +277,7 @@ def test_download_under_way_stops_when_the_credential_ends(role: str, ending: st
     assert outcome(shop.till.send(SnapshotPull(first.head.digest, len(first.data), 0))) == DENIED
 
 
+@pytest.mark.slow
 @each_role
 @each_ending
 @pytest.mark.parametrize(
@@ -296,6 +300,7 @@ def test_waiting_query_is_denied_when_the_credential_ends(
     assert outcome(responses) == DENIED
 
 
+@pytest.mark.slow
 @each_ending
 def test_slow_query_is_denied_if_the_credential_ends_while_it_runs(
     ending: str, monkeypatch: pytest.MonkeyPatch
@@ -312,6 +317,7 @@ def test_slow_query_is_denied_if_the_credential_ends_while_it_runs(
     assert outcome(responses) == DENIED
 
 
+@pytest.mark.slow
 def test_server_that_restarts_alone_denies_a_backup_if_the_credential_expired_meanwhile() -> None:
     shop = CredentialHarness("follower", "expired")
     for server in shop.cluster.servers:
@@ -322,6 +328,7 @@ def test_server_that_restarts_alone_denies_a_backup_if_the_credential_expired_me
     assert outcome(till.send(SnapshotPull(b"", 0, 0))) == DENIED
 
 
+@pytest.mark.slow
 def test_follower_whose_clock_is_ahead_still_allows_a_backup() -> None:
     shop = CredentialHarness("follower", "expired")
     shop.server.crash(keep_store=True)

@@ -66,6 +66,7 @@ class RecordingCluster(VirtualCluster):
         return level_of(self.ends(call))[0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("linearizable", [True, False])
 def test_short_read_is_one_datagram_each_way(linearizable):
     shop = RecordingCluster()
@@ -106,6 +107,7 @@ def test_short_read_ends_at_its_deadline(timeout_us):
     assert shop.now == deadline
 
 
+@pytest.mark.slow
 def test_new_server_gets_short_reads_only_after_the_history_check():
     shop = RecordingCluster()
     shop.leader.crash()
@@ -128,6 +130,7 @@ def test_settled_server_that_has_not_been_checked_gets_no_short_read():
     assert shop.messages == ["HistoryQuery", "HistoryAnswer", "Query", "Answer"]
 
 
+@pytest.mark.slow
 def test_every_short_answer_and_the_first_ordered_one_carry_a_mark():
     shop = RecordingCluster()
     answers = [ShortAnswer(1, b""), Answer(2, b""), ShortAnswer(3, b""), Answer(4, b"")]
@@ -136,6 +139,7 @@ def test_every_short_answer_and_the_first_ordered_one_carry_a_mark():
     assert [bool(each.mark) for _, each in marked] == [True, True, True, False]
 
 
+@pytest.mark.slow
 def test_server_of_protocol_5_gets_an_ordinary_query():
     shop = RecordingCluster()
     shop.till.endpoint.protocol_of = lambda peer: 5
@@ -143,6 +147,7 @@ def test_server_of_protocol_5_gets_an_ordinary_query():
     assert shop.messages == ["Query", "Answer"]
 
 
+@pytest.mark.slow
 def test_long_query_and_long_answer_use_the_link():
     shop = RecordingCluster()
     attributes = {"de": "x" * 200, "en": "y" * 200}
@@ -158,12 +163,14 @@ def test_longest_short_answer_fits_in_the_smallest_datagram():
     assert len(answer) + envelope_bytes <= SMALL_PAYLOAD_BYTES
 
 
+@pytest.mark.slow
 def test_failed_short_read_reports_its_error():
     shop = RecordingCluster()
     assert isinstance(shop.ends(shop.read(min_seq=99)).error, InvalidRequest)
     assert shop.messages == ["ShortQuery", "QueryFailed"]
 
 
+@pytest.mark.slow
 def test_new_read_shares_a_backoff_and_a_success_resets_it():
     shop = RecordingCluster()
     shop.read(timeout_us=MS)
@@ -179,6 +186,7 @@ def test_new_read_shares_a_backoff_and_a_success_resets_it():
     assert backoff.failures == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("silent", [True, False])
 def test_short_read_follows_the_client_to_another_server(silent):
     shop = RecordingCluster()
@@ -188,6 +196,7 @@ def test_short_read_follows_the_client_to_another_server(silent):
     assert shop.mugs(call) == 5
 
 
+@pytest.mark.slow
 def test_read_without_a_leader_is_registered_so_that_the_client_keeps_searching():
     shop = RecordingCluster()
     shop.till.session.router.leaderless = True
@@ -195,6 +204,7 @@ def test_read_without_a_leader_is_registered_so_that_the_client_keeps_searching(
     assert len(shop.till.session.pending_reads) == 1
 
 
+@pytest.mark.slow
 def test_burst_of_short_reads_passes_a_small_mtu():
     shop = RecordingCluster()
     shop.intercept = lambda source, destination, data: len(data) <= SMALL_PAYLOAD_BYTES
@@ -203,6 +213,7 @@ def test_burst_of_short_reads_passes_a_small_mtu():
     assert "Query" not in shop.messages
 
 
+@pytest.mark.slow
 def test_cancelled_short_read_is_forgotten():
     shop = RecordingCluster()
     call = shop.read()
@@ -212,6 +223,7 @@ def test_cancelled_short_read_is_forgotten():
     assert call not in shop.till.completions
 
 
+@pytest.mark.slow
 def test_closing_the_client_ends_a_short_read():
     shop = RecordingCluster()
     call = shop.read()
@@ -219,6 +231,7 @@ def test_closing_the_client_ends_a_short_read():
     assert isinstance(shop.ends(call).error, Unavailable)
 
 
+@pytest.mark.slow
 def test_burst_overflows_to_the_link_and_then_reaches_the_limit():
     shop = RecordingCluster(limits=Limits(pending_reads=OPEN_MAX + 3))
     reads = [shop.read() for _ in range(OPEN_MAX + 3)]
@@ -228,6 +241,7 @@ def test_burst_overflows_to_the_link_and_then_reaches_the_limit():
     assert (shop.messages.count("ShortQuery"), shop.messages.count("Query")) == (OPEN_MAX, 3)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("chars", "answer"), [(1, "ShortAnswer"), (200, "Answer")])
 def test_client_stops_repeating_reads_on_a_slow_path(chars, answer):
     shop = RecordingCluster()
@@ -244,6 +258,7 @@ def test_no_cheap_query_can_become_a_background_job():
     assert PAGED.isdisjoint(each for each in QUERIES if each.is_cheap)
 
 
+@pytest.mark.slow
 def test_order_on_a_slow_disk_is_one_datagram_each_way():
     shop = RecordingCluster()
     for server in shop.servers:

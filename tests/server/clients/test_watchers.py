@@ -136,6 +136,7 @@ class Watcher:
         return told
 
 
+@pytest.mark.slow
 def test_watch_fails_over_when_its_server_crashes() -> None:
     cluster = VirtualCluster(3)
     cluster.settle()
@@ -170,6 +171,7 @@ def test_watch_fails_over_when_its_servers_disk_stalls() -> None:
     assert cluster.till.session.current_server not in (home.id, cluster.leader.id)
 
 
+@pytest.mark.slow
 def test_idle_watcher_causes_few_responses() -> None:
     cluster = VirtualCluster(3)
     cluster.settle()

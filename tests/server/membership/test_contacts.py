@@ -38,6 +38,7 @@ def test_only_the_leader_is_not_ready_if_its_followers_cannot_meet(one_way):
     assert status(shop.leader).cuts == ()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("cuts", "is_ready"), [(3, True), (4, True), (5, False)])
 def test_leader_of_five_is_ready_while_some_follower_reaches_two_others(cuts, is_ready):
     shop = ReadinessCluster(5)
@@ -48,6 +49,7 @@ def test_leader_of_five_is_ready_while_some_follower_reaches_two_others(cuts, is
     assert shop.are_all_ready() is is_ready
 
 
+@pytest.mark.slow
 def test_time_without_a_leader_does_not_hide_a_cut():
     shop = ReadinessCluster(3)
     shop.open(3)
@@ -71,6 +73,7 @@ def test_restart_of_a_follower_does_not_hide_a_cut():
     assert shop.unready() == [shop.leader]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("down_s", [2, 16])
 def test_other_voters_stay_ready_while_the_followers_restart_in_turn(down_s):
     shop = ReadinessCluster(3)
@@ -82,6 +85,7 @@ def test_other_voters_stay_ready_while_the_followers_restart_in_turn(down_s):
         shop.wait_all_ready(ready=[shop.leader, other])
 
 
+@pytest.mark.slow
 def test_follower_that_sends_no_reports_to_anybody_is_not_cut_off(monkeypatch):
     """A server in a long turn sends only signs of life."""
     shop = ReadinessCluster(3)
@@ -99,6 +103,7 @@ def test_server_stops_naming_a_former_id_that_reports_to_it():
     assert status(copy).former_ids == (7,)
 
 
+@pytest.mark.slow
 def test_follower_with_a_few_slow_entries_to_apply_is_not_ready(monkeypatch):
     shop = ReadinessCluster(3)
     shop.open(3)
@@ -115,6 +120,7 @@ def test_follower_with_a_few_slow_entries_to_apply_is_not_ready(monkeypatch):
     shop.wait_all_ready()
 
 
+@pytest.mark.slow
 def test_follower_with_megabytes_to_apply_is_not_ready_at_once(monkeypatch):
     shop = ReadinessCluster(3)
     shop.open(3)

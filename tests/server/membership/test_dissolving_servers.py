@@ -180,6 +180,7 @@ def test_first_beacon_of_another_cluster_triggers_no_probe(network: VirtualNetwo
     assert len(probes(other.say(server, other.beacon(), other.beacon()))) == 1
 
 
+@pytest.mark.slow
 def test_long_silent_cluster_is_treated_as_newly_seen(network: VirtualNetwork) -> None:
     server = alone(network)
     other = Outsider(77)
@@ -225,6 +226,7 @@ def test_late_cluster_probe_reply_is_ignored(network: VirtualNetwork) -> None:
     assert not has_dissolved(server)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("case", ["leaderless", "other name", "has_client_data", "not leading"])
 def test_only_the_alarm_probes_when_dissolving_is_impossible(
     network: VirtualNetwork, case: str

@@ -104,6 +104,7 @@ def test_bootstrap_survives_a_restart_at_every_step(victims: list[int], down_ms:
     assert len(servers[0].logged("proposing")) == 1, "the last crash came after the decision"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("victim", [0, 1])
 @pytest.mark.parametrize("is_replaced", [True, False])
 def test_server_lost_during_discovery_does_not_block_bootstrap(
@@ -135,6 +136,7 @@ def test_member_whose_only_seed_is_a_follower_finds_the_leader() -> None:
     network.finish(servers)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("expect", [3, 0])
 def test_spare_server_with_other_shared_limits_does_not_block_bootstrap(expect: int) -> None:
     network, servers = numbered(expect, 3, 3, 3)
@@ -143,6 +145,7 @@ def test_spare_server_with_other_shared_limits_does_not_block_bootstrap(expect: 
     network.finish(servers)
 
 
+@pytest.mark.slow
 def test_two_complete_groups_with_different_shared_limits_both_wait() -> None:
     network, servers = numbered(*[3] * 6)
     set_limits(servers[:3], sessions_max=77)

@@ -204,6 +204,7 @@ def test_zero_window_disables_identity_check() -> None:
 # --- duplicates missed at startup -----------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_running_duplicates_are_detected_when_partition_heals(network: VirtualNetwork) -> None:
     """The two were partitioned during the second one's check. The newer process must stop."""
     elder = voter(network, 1, boot=9)

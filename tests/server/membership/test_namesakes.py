@@ -10,6 +10,7 @@ from distinv.config import SECOND
 from distinv.runtime.instrumentation import tick_of
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("reads", [False, True])
 def test_newcomers_pass_over_a_leftover_server(reads):
     site = Site()
@@ -78,6 +79,7 @@ def namesakes(server):
     return [each.name for each in tick_of(server.engine, 0, {}).namesakes]
 
 
+@pytest.mark.slow
 def test_servers_report_a_namesake_while_it_has_a_leader_and_data():
     site = Site()
     site.connect()
@@ -96,6 +98,7 @@ def test_servers_report_a_namesake_while_it_has_a_leader_and_data():
     assert (namesakes(site.old[0]), namesakes(site.new)) == (["s9"], [])
 
 
+@pytest.mark.slow
 def test_followers_report_a_namesake_that_only_their_leader_reaches():
     site = Site()
     site.connect()
@@ -107,6 +110,7 @@ def test_followers_report_a_namesake_that_only_their_leader_reaches():
     assert [namesakes(server) for server in site.old] == [[]] * 3
 
 
+@pytest.mark.slow
 def test_leader_learns_of_a_namesake_that_lists_only_a_follower():
     site = Site()
     follower = next(each for each in site.old if not each.serves)
@@ -118,6 +122,7 @@ def test_leader_learns_of_a_namesake_that_lists_only_a_follower():
     assert [namesakes(server) for server in site.old] == [["s9"]] * 3
 
 
+@pytest.mark.slow
 def test_replayed_datagrams_do_not_raise_the_alarm():
     site = Site()
     site.network.recorded = recorded = []

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import pytest
 from support.server.namesake_site import Site
 
 
+@pytest.mark.slow
 def test_leader_corrects_its_list_without_waiting_for_a_beacon():
     site = Site()
     (leader,) = [server for server in site.old if server.serves]

@@ -9,6 +9,7 @@ from distinv.api import calls, query_builders
 from distinv.errors import Unavailable
 
 
+@pytest.mark.slow
 def test_replica_serves_linearizable_reads() -> None:
     """The client can reach only the replica, which contacts the leader on its behalf."""
     cluster = VirtualCluster(4)

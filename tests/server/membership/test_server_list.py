@@ -70,6 +70,7 @@ def test_server_list_changes_reach_every_server_immediately() -> None:
     assert before["s4"] == ("learner", False)
 
 
+@pytest.mark.slow
 def test_client_has_the_same_server_list_as_the_servers() -> None:
     cluster = VirtualCluster(4, late=1)
     leader = cluster.settle()
@@ -86,6 +87,7 @@ def test_client_has_the_same_server_list_as_the_servers() -> None:
     assert {each.name: each.role for each in cluster.till.session.servers}["s4"] == "unreachable"
 
 
+@pytest.mark.slow
 def test_server_list_is_resent_after_link_loss() -> None:
     """The leader's list was in flight when the follower's process ended."""
     cluster = VirtualCluster(4)
@@ -120,6 +122,7 @@ def test_server_list_is_accepted_only_from_the_leader() -> None:
 # --- time without a leader --------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_status_shows_time_without_quorum() -> None:
     cluster = VirtualCluster(3)
     leader = cluster.settle()
@@ -145,6 +148,7 @@ def test_status_shows_time_without_quorum() -> None:
     assert [status(server).no_quorum_us for server in cluster.servers] == [0, 0, 0]
 
 
+@pytest.mark.slow
 def test_server_list_shows_how_long_a_peer_has_had_no_quorum() -> None:
     """The deaf server's beacons reach the others, but it sends no acknowledgements."""
     cluster = VirtualCluster(3)
@@ -162,6 +166,7 @@ def test_server_list_shows_how_long_a_peer_has_had_no_quorum() -> None:
     assert info_of(leader, deaf).role == "unreachable"
 
 
+@pytest.mark.slow
 def test_server_list_shows_lag_of_stopped_server() -> None:
     cluster = VirtualCluster(3)
     leader = cluster.settle()

@@ -68,6 +68,7 @@ def test_new_voter_becomes_ready_under_a_leader_that_does_not_report_progress(mo
     shop.wait_all_ready(ready=[shop.leader, other])
 
 
+@pytest.mark.slow
 def test_new_voter_is_ready_within_a_few_heartbeats_of_its_promotion() -> None:
     shop = ReadinessCluster(3)
     shop.open(3)

@@ -27,6 +27,7 @@ def test_session_of_an_old_protocol_ceases_to_be_client_data() -> None:
     assert network.run(60 * SECOND, lambda: server.engine.reset_reason(network.now))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_data", [False, True])
 def test_reopened_store_ends_the_presumption_of_client_data(has_data: bool) -> None:
     cluster = VirtualCluster(3)

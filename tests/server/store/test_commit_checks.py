@@ -49,6 +49,7 @@ def test_commit_check_only_adds_one_log_entry() -> None:
     assert not leader.engine.node.has_client_data, "an unused cluster can still dissolve"
 
 
+@pytest.mark.slow
 def test_commit_check_fails_if_heartbeats_arrive_but_entries_do_not(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -61,6 +62,7 @@ def test_commit_check_fails_if_heartbeats_arrive_but_entries_do_not(
     assert check(cluster).error is None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("leader_is_old", [False, True])
 def test_commit_check_works_through_a_follower(
     leader_is_old: bool, monkeypatch: pytest.MonkeyPatch

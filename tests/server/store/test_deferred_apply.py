@@ -117,6 +117,7 @@ def test_new_leader_serves_only_after_its_store_has_caught_up(cluster: VirtualCl
     assert follower.machine.seq == leader.machine.seq
 
 
+@pytest.mark.slow
 def test_backlog_waits_briefly_for_an_election(cluster: VirtualCluster) -> None:
     follower = followers(cluster)[0]
     with frozen_store(follower):

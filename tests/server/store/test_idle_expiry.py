@@ -33,6 +33,7 @@ def last_index(server: Server) -> int:
     return server.engine.node.log.last_index
 
 
+@pytest.mark.slow
 def test_reservation_expires_without_writes() -> None:
     """A single tick entry expires the reservation on every server."""
     cluster = VirtualCluster(3)
@@ -47,6 +48,7 @@ def test_reservation_expires_without_writes() -> None:
     assert last_index(leader) == before + 1
 
 
+@pytest.mark.slow
 def test_new_leader_expires_reservations_due_during_failover() -> None:
     cluster = VirtualCluster(3)
     first = cluster.settle()
@@ -56,6 +58,7 @@ def test_new_leader_expires_reservations_due_during_failover() -> None:
     cluster.until(lambda: all(state_on(server, number) == "expired" for server in others))
 
 
+@pytest.mark.slow
 def test_isolated_leader_appends_only_one_entry_for_an_expiry() -> None:
     """The leader cannot know yet that it is isolated."""
     cluster = VirtualCluster(3)

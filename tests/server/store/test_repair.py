@@ -41,6 +41,7 @@ def test_outvoted_server_is_repaired_while_idle_and_keeps_its_journal(who):
     assert shop.mugs() == 6
 
 
+@pytest.mark.slow
 def test_outvoted_server_is_found_while_the_log_is_never_idle():
     shop = RepairCluster()
     victim = shop.followers[0]
@@ -69,6 +70,7 @@ def test_servers_that_need_a_snapshot_do_not_keep_a_dispute_open():
     shop.until_repaired(victim)
 
 
+@pytest.mark.slow
 def test_stopped_learner_does_not_keep_a_dispute_open():
     shop = RepairCluster(4)
     shop.servers[3].crash()
@@ -90,6 +92,7 @@ def test_store_is_repaired_in_a_busy_shop_whose_log_has_no_time(monkeypatch):
     assert repairs(victim) == 1
 
 
+@pytest.mark.slow
 def test_three_different_states_raise_an_alarm_and_nothing_is_discarded():
     shop = RepairCluster()
     machines = [each.machine for each in shop.servers]
@@ -100,6 +103,7 @@ def test_three_different_states_raise_an_alarm_and_nothing_is_discarded():
     assert [each.machine for each in shop.servers] == machines
 
 
+@pytest.mark.slow
 def test_tie_is_decided_when_the_third_server_returns():
     shop = RepairCluster()
     victim, absent = shop.followers
@@ -111,6 +115,7 @@ def test_tie_is_decided_when_the_third_server_returns():
     shop.until_repaired(victim)
 
 
+@pytest.mark.slow
 def test_damaged_side_of_a_tie_is_kept_until_the_tie_is_decided():
     shop = RepairCluster()
     victim, absent = shop.leader, shop.followers[0]
@@ -164,6 +169,7 @@ def test_withdrawn_leader_hands_over_without_waiting_for_its_repair():
     shop.until_repaired(victim)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("for_job", [True, False])
 def test_store_that_fails_in_a_flush_is_given_up_at_once(for_job):
     shop = RepairCluster()
@@ -179,6 +185,7 @@ def test_store_that_fails_in_a_flush_is_given_up_at_once(for_job):
     assert withdrawn(server)
 
 
+@pytest.mark.slow
 def test_damaged_store_that_fails_in_a_read_is_given_up_at_once():
     shop = RepairCluster()
     server = shop.followers[0]
@@ -194,6 +201,7 @@ def test_damaged_store_that_fails_in_a_read_is_given_up_at_once():
     assert not server.engine.node.has_store
 
 
+@pytest.mark.slow
 def test_scrub_repeats_and_finds_damage_that_nobody_reads():
     shop = RepairCluster()
     victim = shop.followers[0]
@@ -205,6 +213,7 @@ def test_scrub_repeats_and_finds_damage_that_nobody_reads():
     shop.until_repaired(victim)
 
 
+@pytest.mark.slow
 def test_two_damaged_servers_are_repaired_from_the_third():
     shop = RepairCluster()
     victims = shop.leader, shop.followers[0]
@@ -214,6 +223,7 @@ def test_two_damaged_servers_are_repaired_from_the_third():
     shop.until_repaired(*victims)
 
 
+@pytest.mark.slow
 def test_snapshot_behind_the_store_is_followed_by_the_journal():
     shop = RepairCluster()
     victim, absent = shop.followers
@@ -240,6 +250,7 @@ def test_cluster_keeps_selling_if_every_server_has_damaged_history():
     assert [each.machine for each in shop.servers] == machines
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("call", ["retry", "reversal"])
 def test_command_that_needs_history_which_no_server_has_stays_out_of_the_log(call):
     shop = RepairCluster()
@@ -282,6 +293,7 @@ def test_read_errors_of_a_receiver_do_not_mark_the_senders_as_damaged():
         assert len(server.logged("checking this server's store")) <= 1
 
 
+@pytest.mark.slow
 def test_receiver_returns_to_the_leader_if_its_second_source_has_stopped():
     shop = RepairCluster(4, late=1, keep=2)
     new = shop.servers[3]
@@ -292,6 +304,7 @@ def test_receiver_returns_to_the_leader_if_its_second_source_has_stopped():
     shop.until(lambda: new.machine.seq == 8, 20 * SECOND)
 
 
+@pytest.mark.slow
 def test_receiver_does_not_wait_for_a_checking_leader_after_its_second_source_restarts():
     shop = RepairCluster(4, late=1, keep=2)
     new = shop.servers[3]
@@ -323,6 +336,7 @@ def test_old_rejection_does_not_make_an_idle_sender_check_every_snapshot():
     assert len(leader.logged("checking this server's store")) == 1
 
 
+@pytest.mark.slow
 def test_repair_keeps_its_source_when_a_report_shares_no_sample(monkeypatch):
     shop = RepairCluster()
     victim = shop.followers[0]
@@ -335,6 +349,7 @@ def test_repair_keeps_its_source_when_a_report_shares_no_sample(monkeypatch):
     assert len(victim.logged("requesting a snapshot")) == 1
 
 
+@pytest.mark.slow
 def test_rejection_is_withheld_from_servers_that_would_take_it_as_proof():
     shop = RepairCluster(4, late=1, keep=2, old=3, old_protocol=4)
     *senders, new = shop.servers
@@ -344,6 +359,7 @@ def test_rejection_is_withheld_from_servers_that_would_take_it_as_proof():
     assert not [each for each in senders if each.logged("found damage in a snapshot")]
 
 
+@pytest.mark.slow
 def test_sender_survives_a_read_error_in_its_snapshot():
     shop = RepairCluster(4, late=1, keep=2)
     new, sender = shop.servers[3], shop.leader.engine.maintenance.sender
@@ -354,6 +370,7 @@ def test_sender_survives_a_read_error_in_its_snapshot():
     assert new.logged("cannot send a snapshot")
 
 
+@pytest.mark.slow
 def test_server_without_a_store_contributes_the_longest_log():
     shop = RepairCluster(keep=5)
     victim, (behind, absent) = shop.leader, shop.followers
@@ -368,6 +385,7 @@ def test_server_without_a_store_contributes_the_longest_log():
     shop.until_repaired(victim)
 
 
+@pytest.mark.slow
 def test_only_voter_is_repaired_from_its_learner():
     shop = RepairCluster(2, voters=1)
     damage_level(shop.leader)
@@ -376,6 +394,7 @@ def test_only_voter_is_repaired_from_its_learner():
     assert shop.mugs() == 3
 
 
+@pytest.mark.slow
 def test_damaged_learner_is_promoted_only_after_its_repair():
     shop = RepairCluster(3, voters=1, late=1)
     leader, victim, new = shop.servers
@@ -388,6 +407,7 @@ def test_damaged_learner_is_promoted_only_after_its_repair():
     shop.until(lambda: shown(leader)["s2"] == ("follower", True))
 
 
+@pytest.mark.slow
 def test_damaged_server_in_a_minority_does_not_fail_queries_for_the_cluster():
     shop = RepairCluster()
     victim = shop.followers[0]
@@ -408,6 +428,7 @@ def test_consecutive_repairs_slow_down():
     assert repairs(victim) == 5
 
 
+@pytest.mark.slow
 def test_lost_store_is_fetched_from_older_servers_which_get_no_reports():
     shop = RepairCluster(keep=2, old=2)
     victim = shop.servers[2]
@@ -420,6 +441,7 @@ def test_lost_store_is_fetched_from_older_servers_which_get_no_reports():
 # --- a sole server --------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_sole_server_fails_only_the_calls_that_need_damaged_rows():
     shop = RepairCluster(1, voters=1)
     damage_history(shop.leader)
@@ -429,6 +451,7 @@ def test_sole_server_fails_only_the_calls_that_need_damaged_rows():
     assert shop.mugs() == 3
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("while_stopped", [False, True])
 def test_sole_server_postpones_only_the_expiry_that_needs_a_damaged_level(while_stopped):
     shop = RepairCluster(1, voters=1)
@@ -477,6 +500,7 @@ def test_rejection_for_damage_is_sent_only_once_nobody_can_replay_the_entry():
     assert shop.do(calls.put_item("tea")) is None
 
 
+@pytest.mark.slow
 def test_only_voter_keeps_selling_when_a_learner_returns_too_late_to_help():
     shop = RepairCluster(2, voters=1)
     server, learner = shop.servers
@@ -493,6 +517,7 @@ def test_only_voter_keeps_selling_when_a_learner_returns_too_late_to_help():
     assert shop.do(calls.put_item("tea")) is None
 
 
+@pytest.mark.slow
 def test_sole_server_stops_instead_of_rejecting_an_acknowledged_sale_on_replay(tmp_path):
     shop = RepairCluster(1, voters=1)
     server = shop.leader

@@ -36,6 +36,7 @@ def lose_next_reply(monkeypatch, *, is_applied):
     monkeypatch.setattr(ClientBackend, "begin", begin_in_protocol_2)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_applied", [True, False])
 async def test_put_location_can_be_retried(shop, monkeypatch, is_applied):
     lose_next_reply(monkeypatch, is_applied=is_applied)
@@ -45,6 +46,7 @@ async def test_put_location_can_be_retried(shop, monkeypatch, is_applied):
     assert (await shop.client.put_location("back", **options)).replayed == is_applied
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_applied", [True, False])
 async def test_scan_can_be_sent_again(shop, monkeypatch, is_applied):
     await shop.client.open_count()
@@ -54,6 +56,7 @@ async def test_scan_can_be_sent_again(shop, monkeypatch, is_applied):
     assert [line.counted for line in (await shop.client.get_count(1)).lines] == [1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_applied", [True, False])
 async def test_review_can_be_sent_again(shop, monkeypatch, is_applied):
     await shop.client.record_count(await shop.client.open_count(), {"MUG": 2})

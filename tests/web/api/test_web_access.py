@@ -61,6 +61,7 @@ async def shop(**access):
         yield app
 
 
+@pytest.mark.slow
 @in_virtual_time
 @pytest.mark.parametrize("direct", [True, False])
 async def test_proxied_requests_require_a_credential(direct):
@@ -76,6 +77,7 @@ async def test_proxied_requests_require_a_credential(direct):
         assert (await Caller(app)("GET", "/items")).status == 200
 
 
+@pytest.mark.slow
 @in_virtual_time
 @pytest.mark.parametrize("needs_credential", [False, True])
 async def test_metrics_are_not_served_under_a_foreign_host_name(needs_credential):
@@ -100,6 +102,7 @@ async def test_server_addresses_are_hidden_if_the_credential_is_invalid(key):
             assert not ADDRESS.search(rejected.body), rejected.body
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_cluster_status_is_available_to_a_credential_during_quorum_loss():
     async with MemoryCluster(key=KEY) as cluster:
@@ -133,6 +136,7 @@ async def head_of(call, path, **headers):
         return await anext(parts)
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_only_watch_accepts_the_cookie_of_the_page():
     async with shop(needs_credential=True) as app, app.router.lifespan_context(app):
@@ -166,6 +170,7 @@ async def test_host_may_lack_the_port_only_if_the_browser_reports_the_same_origi
             assert (await call("POST", "/ship", ONE)).status == status, (host, origin, site)
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_listed_origin_may_call_the_api_but_not_the_page():
     allowed, cookies = "access-control-allow-origin", "access-control-allow-credentials"
@@ -194,6 +199,7 @@ async def test_listed_origin_may_call_the_api_but_not_the_page():
             assert (await call("OPTIONS", "/stock/ship", origin=other, **asking)).status == 400
 
 
+@pytest.mark.slow
 @in_virtual_time
 @pytest.mark.parametrize("origins", [[], ["http://localhost:5173"]])
 async def test_other_origin_has_anonymous_rights_only_if_it_is_listed(origins):
@@ -205,6 +211,7 @@ async def test_other_origin_has_anonymous_rights_only_if_it_is_listed(origins):
         assert (await call("POST", "/ship", ONE, host="rebound.example")).status == 421
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_links_have_the_prefix_whether_or_not_the_proxy_removes_it():
     async with shop(path_prefix="/shop/stock/") as app, app.router.lifespan_context(app):
@@ -280,6 +287,7 @@ async def nginx(folder, block, scheme):
             process.kill()
 
 
+@pytest.mark.slow
 @needs_nginx
 @on_sockets
 async def test_default_nginx_config_grants_no_anonymous_rights(tmp_path):
@@ -290,6 +298,7 @@ async def test_default_nginx_config_grants_no_anonymous_rights(tmp_path):
             assert "MUG" not in (await web.get("/")).text
 
 
+@pytest.mark.slow
 @needs_nginx
 @on_sockets
 @pytest.mark.parametrize(
@@ -330,6 +339,7 @@ async def test_example_nginx_config_works(tmp_path, prefix, changes):
             assert (await web.post("/imports/receive", content=large)).json()["applied"] == 1
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_layout_is_not_parsed_for_a_credential_of_another_cluster(monkeypatch):
     parsed = []

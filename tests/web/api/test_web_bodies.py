@@ -11,6 +11,7 @@ from distinv.web import app, bodies, make_app
 pytestmark = pytest.mark.anyio
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "headers", [{"content_length": "99"}, {"transfer_encoding": "chunked", "upgrade": "h2c"}]
 )
@@ -37,6 +38,7 @@ async def test_every_operation_rejects_unknown_parameters_and_fields(call):
     assert await last_seq(call) == before
 
 
+@pytest.mark.slow
 async def test_unreadable_upload_returns_400_without_a_local_path(call):
     for query in "format=xlsx", "encoding=none", "encoding=utf-32":
         rejected = await call("POST", f"/imports/receive?{query}", body=b"sku,quantity\nMUG,1\n")
@@ -44,6 +46,7 @@ async def test_unreadable_upload_returns_400_without_a_local_path(call):
         assert "/file." not in rejected.json["detail"]
 
 
+@pytest.mark.slow
 async def test_import_report_has_doubts_with_answers_as_parameters(call):
     body = b"sku,on_hand,Zorp\nMUG,5,4\nCUP,3,3\n"
     (doubt,) = (await call("POST", "/imports/set?dry_run=true", body=body)).json["doubts"]
@@ -52,6 +55,7 @@ async def test_import_report_has_doubts_with_answers_as_parameters(call):
     assert (confirming, report["doubts"]) == ("map=Zorp=", [])
 
 
+@pytest.mark.slow
 async def test_upload_returns_507_if_the_disk_is_full(call, monkeypatch):
     async def disk_is_full(*_):
         raise OSError(28, "No space left on device")

@@ -88,11 +88,13 @@ def can_skip(status, row):
     return row == {"reserved": status.lines, "waiting": {}, "has_shipments": False}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", sweep(range(100), default=2))
 def test_books_equal_the_shelf_after_a_random_history_over_http(seed, tmp_path):
     RandomShop(seed, tmp_path, HttpCheckout).run(steps=60)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", sweep(range(50), default=1))
 def test_books_equal_the_shelves_of_two_locations_over_http(seed, tmp_path):
     ParcelHistory(seed, tmp_path, HttpCheckout).run(steps=80)

@@ -62,6 +62,7 @@ def mugs(response):
     return [response.json[name].get("MUG", 0) for name in ("reserved", "waiting", "shipped")]
 
 
+@pytest.mark.slow
 async def test_checkout_retry_after_a_crash_replaces_the_basket_under_any_key(call, client):
     for key, quantity in ("a", 2), ("b", 2), ("a", 3), ("a", 1):
         response = await call("PUT", ORDER, placed(quantity), idempotency_key=key)
@@ -72,6 +73,7 @@ async def test_checkout_retry_after_a_crash_replaces_the_basket_under_any_key(ca
     assert mugs(await call("GET", ORDER)) == [1, 0, 0]
 
 
+@pytest.mark.slow
 async def test_checkout_shows_reserved_waiting_and_shipped_units(call):
     unknown = await call("GET", ORDER)
     assert (mugs(unknown), unknown.json["version"]) == ([0, 0, 0], 0)
@@ -88,12 +90,14 @@ async def test_checkout_shows_reserved_waiting_and_shipped_units(call):
     assert mugs(await call("PUT", ORDER, CANCELLED)) == [0, 0, 1]
 
 
+@pytest.mark.slow
 async def test_checkout_uses_locations_and_keep(call):
     settings = {"locations": ["back", "main"], "keep": 1}
     assert (await call("PUT", ORDER, placed(5, **settings))).code == "insufficient_stock"
     assert mugs(await call("PUT", ORDER, placed(4, **settings))) == [4, 0, 0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("source", [ORDER, "/checkouts/web"])
 async def test_outdated_answer_cannot_release_a_later_checkout(call, source):
     async def answer():
@@ -111,12 +115,14 @@ async def test_outdated_answer_cannot_release_a_later_checkout(call, source):
     assert mugs(await call("PUT", ORDER, current)) == [0, 0, 0]
 
 
+@pytest.mark.slow
 async def test_checkout_answer_has_the_default_grace_of_python(call):
     assert signature(Checkout.reconcile).parameters["grace"].default == checkouts.GRACE_S
     version = (await call("PUT", ORDER, placed(2))).json["version"]
     assert mugs(await call("PUT", ORDER, CANCELLED | {"if_version": version})) == [2, 0, 0]
 
 
+@pytest.mark.slow
 async def test_checkout_order_numbers_are_those_of_python(call, client):
     for number in "2027/01//7/", "/7", "a:b", "Nº 7?#%2F", "注文", "e\u0301":
         path = f"/checkouts/web/{quote(number, safe='')}"
@@ -141,6 +147,7 @@ async def test_checkout_listing_has_all_orders_of_its_shop_for_a_query_per_page(
     assert 0 < query.call_count <= 5
 
 
+@pytest.mark.slow
 async def test_invalid_checkout_is_rejected(call):
     for path, body in (
         ("/checkouts/a:b/7", placed(1)),
@@ -164,6 +171,7 @@ async def test_invalid_checkout_is_rejected(call):
     assert (await call("GET", "/checkouts/web")).json["orders"] == []
 
 
+@pytest.mark.slow
 async def test_checkout_error_lists_every_unknown_sku(call):
     await call("PUT", ORDER, placed(1))
     lines = {"A": 1, "MUG": 1, "B": 1}
@@ -175,6 +183,7 @@ async def test_checkout_error_lists_every_unknown_sku(call):
         assert (await call("PUT", ORDER, body)).json["skus"] == ["A", "B"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("error", "first_status"), [(NoLeader(), 503), (OutcomeUnknown(idempotency_key="step"), 504)]
 )
@@ -192,6 +201,7 @@ async def test_half_applied_checkout_is_a_504_without_a_link(call, client, error
     assert mugs(await call("PUT", ORDER, body)) == [0, 0, 1]
 
 
+@pytest.mark.slow
 async def test_checkout_has_the_rights_and_locations_of_its_credential(cluster, call):
     def holder(rights, locations=()):
         claims = make_claims("shop", rights, locations=locations)
@@ -215,6 +225,7 @@ async def test_checkout_has_the_rights_and_locations_of_its_credential(cluster, 
         assert mugs(await limited("PUT", ORDER, CANCELLED)) == [0, 0, 3]
 
 
+@pytest.mark.slow
 async def test_only_a_put_with_a_version_books_a_short_parcel(call, client):
     order = (await call("PUT", ORDER, placed(2))).json
     assert order["reserved_lines"] == [{"sku": "MUG", "quantity": 2, "location": "main"}]
@@ -224,6 +235,7 @@ async def test_only_a_put_with_a_version_books_a_short_parcel(call, client):
     assert (await client.level("MUG")).shortfall == 1
 
 
+@pytest.mark.slow
 async def test_listing_and_report_warn_of_an_order_at_a_short_level(call, client):
     await call("PUT", ORDER, placed(2))
     await client.purchase({"MUG": 2}, happened=True)
@@ -264,6 +276,7 @@ async def test_warnings_that_do_not_fit_the_headers_are_logged(call, caplog, mon
     assert "`locations` excludes" in caplog.text
 
 
+@pytest.mark.slow
 async def test_limited_credential_books_the_lines_at_its_locations(cluster, client):
     claims = make_claims("shop", "read,sell", locations=["back"])
     async with cluster.client(None, key=make_credential(KEY, claims)) as holder:
@@ -282,6 +295,7 @@ async def test_checkout_is_shared_with_origins_and_counted(call):
     assert b'code="200",operation="put_checkout"} 1' in (await call("GET", "/metrics")).body
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("prefix", ["/checkouts", "/sellable"])
 async def test_released_path_prefix_stays_valid_beside_a_route_of_that_name(client, prefix):
     call = Caller(make_app(client, path_prefix=prefix))

@@ -61,6 +61,7 @@ async def test_no_route_ignores_a_failing_precondition(call):
     assert (await call("GET", "/levels/MUG")).json["on_hand"] == 5
 
 
+@pytest.mark.slow
 async def test_level_etag_changes_when_a_reservation_expires(call):
     await call("POST", "/reservations", {"lines": {"MUG": 1}, "ttl": 1})
     seen = await call("GET", "/levels/MUG")
@@ -72,6 +73,7 @@ async def test_level_etag_changes_when_a_reservation_expires(call):
     assert (await call("PUT", "/levels/MUG", NINE, if_match=now.headers["etag"])).status == 200
 
 
+@pytest.mark.slow
 async def test_etag_from_a_different_history_does_not_match(call):
     """A database that was rolled back reuses versions for different content."""
     async with MemoryCluster(1) as cluster, cluster.client() as client:
@@ -87,6 +89,7 @@ async def test_etag_from_a_different_history_does_not_match(call):
             assert (await other("PUT", path, value, if_match=seen.headers["etag"])).status == 412
 
 
+@pytest.mark.slow
 async def test_if_match_accepts_a_bare_version(call):
     version = (await call("GET", "/levels/MUG")).json["version"]
     assert (await call("PUT", "/levels/MUG", NINE, if_match=f'"{version}"')).status == 200
@@ -108,6 +111,7 @@ async def test_queries_support_etag_lists_wildcards_and_weak_etags(call):
     assert (await call("GET", "/items/NO", if_none_match="*")).status == 404
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("header", "text", "status"),
     [
@@ -137,6 +141,7 @@ async def test_retry_of_a_conditional_command_gets_the_same_status(call, header,
         assert has_changed == (status == 200)
 
 
+@pytest.mark.slow
 async def test_wildcard_preconditions_on_missing_resources(call):
     for path in "/items/NEW", "/locations/new":
         for tag in "*", '"0"':
@@ -148,6 +153,7 @@ async def test_wildcard_preconditions_on_missing_resources(call):
         assert (await call("DELETE", path, if_match="*")).status == 200
 
 
+@pytest.mark.slow
 async def test_request_returns_412_if_the_resource_changes_after_the_check(call, monkeypatch):
     level = InventoryClient.level
 
@@ -168,6 +174,7 @@ async def test_request_returns_412_if_the_resource_changes_after_the_check(call,
     assert not (await call("GET", "/locations")).json[0]["sellable"]
 
 
+@pytest.mark.slow
 async def test_conditional_request_rejects_a_server_generated_key(call):
     key = (await call("POST", "/ship", {"lines": {"MUG": 1}})).json["idempotency_key"]
     assert (await call("PUT", "/items/NEW", {}, if_match="*", idempotency_key=key)).status == 400

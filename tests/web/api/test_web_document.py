@@ -82,6 +82,7 @@ async def test_subclass_of_an_error_keeps_its_details():
     assert problem_of(SoldOut("a")).body["shortages"] == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("server_count", [3])
 async def test_ids_have_string_forms_that_are_accepted_as_input(call, distinv_cluster):
     status = (await call("GET", "/cluster")).json
@@ -96,6 +97,7 @@ async def test_ids_have_string_forms_that_are_accepted_as_input(call, distinv_cl
         assert (await call("POST", "/cluster/promote", {"server": unknown})).status in (400, 404)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("server_count", [3])
 async def test_switch_route_changes_the_election(call):
     assert (await call("POST", "/cluster/switch", {"election": "ring"})).status == 204
@@ -140,6 +142,7 @@ def differences(first, second):
         yield first, second
 
 
+@pytest.mark.slow
 async def test_openapi_lists_differs_only_by_omitting_the_map_form_of_lines(call):
     as_map = {"type": "object", "additionalProperties": {"type": "integer", "format": "int64"}}
     as_list = {"type": "array", "items": {"$ref": "#/components/schemas/LineWanted"}}

@@ -12,7 +12,7 @@ from distinv.files.export.report import StockReport
 from distinv.testing import jumping_clock
 from distinv.web.downloads import DOWNLOADS_MAX
 
-pytestmark = pytest.mark.anyio
+pytestmark = [pytest.mark.anyio, pytest.mark.slow]
 
 
 @pytest.fixture(params=["asyncio", "trio"])

@@ -28,6 +28,7 @@ ELSEWHERE = "http://elsewhere.example"
 ONE = {"lines": {"MUG": 1}}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("method", "path", "value", "headers", "status", "code"),
     [
@@ -67,12 +68,14 @@ async def test_invalid_request_gets_a_problem_response(
     assert (await call("GET", "/levels/MUG")).json["on_hand"] == 5
 
 
+@pytest.mark.slow
 async def test_import_rejects_a_multipart_form(call: Caller) -> None:
     """Each form has a different boundary, so the same file would be imported twice."""
     rejected = await call("POST", "/imports/receive", body=b"x", content_type="multipart/form-data")
     assert (rejected.status, rejected.code) == (415, "unsupported")
 
 
+@pytest.mark.slow
 async def test_same_origin_request_may_change_the_stock(call: Caller) -> None:
     headers = {"origin": "http://localhost:8080", "sec_fetch_site": "same-origin"}
     assert (await call("POST", "/ship", ONE, **headers)).status == 200
@@ -100,6 +103,7 @@ def test_errors_map_to_status_and_retry_after(
         assert b'"outcome":"/stock/outcomes/order%2F7"' in message.body
 
 
+@pytest.mark.slow
 async def test_oversized_body_returns_413(call: Caller, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(bodies, "BODY_BYTES_MAX", 10)
     monkeypatch.setattr(bodies, "FILE_BYTES_MAX", 10)
@@ -107,6 +111,7 @@ async def test_oversized_body_returns_413(call: Caller, monkeypatch: pytest.Monk
     assert (await call("POST", "/imports/receive", body=bytes(11))).status == 413
 
 
+@pytest.mark.slow
 async def test_opening_too_many_streams_returns_503(
     distinv_cluster: MemoryCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -120,6 +125,7 @@ async def test_opening_too_many_streams_returns_503(
             assert (await call("GET", "/items")).status == 200
 
 
+@pytest.mark.slow
 async def test_interrupted_import_is_reported_as_possibly_partial(
     call: Caller, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -139,6 +145,7 @@ def bearer(key: bytes, name: str, may: str) -> str:
     return f"Bearer {text.splitlines()[-1]}"
 
 
+@pytest.mark.slow
 async def test_bearer_credential_has_its_usual_rights(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(access, "CLIENTS_MAX", 1)
     key = new_key()
@@ -173,6 +180,7 @@ async def test_bearer_credential_has_its_usual_rights(monkeypatch: pytest.Monkey
             assert (await call("GET", "/items", authorization=office)).status == 200
 
 
+@pytest.mark.slow
 async def test_failed_bearer_client_does_not_affect_other_requests(
     distinv_cluster: MemoryCluster,
 ) -> None:

@@ -18,7 +18,7 @@ from distinv.web import access, guards, make_app
 from distinv.web.problems import busy
 from distinv.wire.keyring import make_credential
 
-pytestmark = pytest.mark.anyio
+pytestmark = [pytest.mark.anyio, pytest.mark.slow]
 
 KEY = new_key()
 ONE = {"lines": {"MUG": 1}}
@@ -99,7 +99,6 @@ async def test_idempotency_key_is_found_if_it_was_stored_with_quotes(shop, tmp_p
 # --- unknown outcomes -----------------------------------------------------------------------------
 
 
-@pytest.mark.slow
 async def test_retry_after_a_504_never_returns_503(shop, key, monkeypatch):
     monkeypatch.setattr(access, "CLIENTS_MAX", 1)
     ann, bob = ({"authorization": f"Bearer {token(name)}"} for name in ("ann", "bob"))
@@ -125,7 +124,6 @@ async def test_retry_after_a_504_never_returns_503(shop, key, monkeypatch):
     assert await shop.client.available("MUG") == 4
 
 
-@pytest.mark.slow
 async def test_retry_returns_504_if_its_precondition_cannot_be_checked(shop, key):
     await lose_quorum(shop)
     for headers in {}, {"if_match": "*"}:
@@ -133,7 +131,6 @@ async def test_retry_returns_504_if_its_precondition_cannot_be_checked(shop, key
         assert put.status == 504
 
 
-@pytest.mark.slow
 async def test_retry_after_a_lost_response_never_returns_503(shop, key):
     """The application cannot know whether a response reached the caller."""
     await shop.call("POST", "/ship", ONE, idempotency_key=key)
@@ -144,7 +141,6 @@ async def test_retry_after_a_lost_response_never_returns_503(shop, key):
     assert (await post(shop, MUG, {"quantity": 1, "key": f"{key}-form"})).status == 504
 
 
-@pytest.mark.slow
 async def test_retry_returns_504_while_the_first_request_is_being_read(shop, key):
     async def slow_upload(scope, receive, send):
         await shop.call.app(scope, anyio.sleep_forever, send)
@@ -156,7 +152,6 @@ async def test_retry_returns_504_while_the_first_request_is_being_read(shop, key
         assert (await shop.call("POST", "/ship", ONE, idempotency_key=key)).status == 504
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("signed_in", [False, True])
 @pytest.mark.parametrize(
     ("path", "fields"),
@@ -178,7 +173,6 @@ async def test_form_with_an_unknown_outcome_keeps_its_key(shop, key, path, field
         await anyio.sleep(3)
 
 
-@pytest.mark.slow
 async def test_reviewed_stocktake_keeps_its_key_without_a_quorum(shop, key):
     await lose_quorum(shop)
     page = await post(shop, "/ui/stocktake?id=1&version=1", {"action": "apply", "key": key})
@@ -186,7 +180,6 @@ async def test_reviewed_stocktake_keeps_its_key_without_a_quorum(shop, key):
     assert page.body.count(f'name="key" value="{key}"'.encode()) == 1
 
 
-@pytest.mark.slow
 async def test_scan_outcome_is_still_unknown_after_a_failed_retry(shop, key, monkeypatch):
     record_count = shop.client.record_count
 

@@ -28,6 +28,7 @@ def test_every_client_method_has_a_route():
     assert missing == under_other_names | without_route
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])
 async def test_execute_applies_many_kinds_of_operation_atomically(call):
     one = {"lines": {"CUP": 1}}
@@ -62,6 +63,7 @@ async def test_execute_applies_many_kinds_of_operation_atomically(call):
         assert (await call("GET", f"/available/{path}")).json["available"] == available
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])
 async def test_reorder_points_can_be_read(call):
     await call("PUT", "/reorder-points/MUG", {"reorder_point": 2})
@@ -73,6 +75,7 @@ async def test_reorder_points_can_be_read(call):
     assert listed == [{"sku": "MUG", "available": 5, "reorder_point": 2}]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])
 async def test_duplicate_sku_in_a_json_body_is_rejected(call):
     body = b'{"lines": {"MUG": 1, "MUG": 2}}'
@@ -107,6 +110,7 @@ async def test_exported_workbook_can_be_imported(call):
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])
 async def test_web_metrics_count_requests_and_pass_promtool(call):
     await call("POST", "/ship", {"lines": {"MUG": 99}})
@@ -119,12 +123,14 @@ async def test_web_metrics_count_requests_and_pass_promtool(call):
     assert (ran.returncode, ran.stdout + ran.stderr) == (0, b"")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])
 async def test_outcome_receipt_includes_levels(call):
     sold = await call("POST", "/ship", {"lines": {"MUG": 1}}, idempotency_key="a")
     assert (await call("GET", "/outcomes/a")).json["receipt"]["levels"] == sold.json["levels"] != []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])
 async def test_reopening_a_location_by_default_adds_a_warning(call):
     for sent, sellable, warns in ({"sellable": None}, False, False), ({}, True, True):
@@ -143,6 +149,7 @@ async def test_reopening_a_location_by_default_adds_a_warning(call):
     assert {"type": "null"} in described["anyOf"]
 
 
+@pytest.mark.slow
 async def test_watch_event_includes_the_ledger_entries_of_every_order(call):
     ops = [{"op": "ship", "lines": {"MUG": 1}, "reference": order} for order in ("a", "b")]
     seq = (await call("POST", "/execute", {"ops": ops})).json["seq"]

@@ -61,6 +61,7 @@ async def level(call, query=""):
     return (await call("GET", f"/levels/MUG?{query}")).json
 
 
+@pytest.mark.slow
 async def test_order_can_be_amended_shipped_in_parts_and_cancelled(call):
     assert (await call("POST", "/reservations", mugs(8, commit=True))).json["state"] == "committed"
     await call("POST", AMEND, {"lines": [{"sku": "MUG", "quantity": 10}]})
@@ -73,6 +74,7 @@ async def test_order_can_be_amended_shipped_in_parts_and_cancelled(call):
     assert (closed.status, closed.json["state"]) == (409, "released")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("body", [None, {}, {"lines": None}])
 async def test_request_without_lines_applies_to_all_that_remains(call, body):
     for number, action in (1, "release"), (2, "fulfill"):
@@ -86,6 +88,7 @@ async def test_request_without_lines_applies_to_all_that_remains(call, body):
     assert (await level(call))["available"] == 10
 
 
+@pytest.mark.slow
 async def test_exceeded_quantity_is_a_conflict_that_lists_the_lines(call):
     await call("POST", "/reservations", mugs(3))
     sale = (await call("POST", "/purchase", mugs(3))).json["seq"]
@@ -96,6 +99,7 @@ async def test_exceeded_quantity_is_a_conflict_that_lists_the_lines(call):
         assert rejected.json["shortages"] == expected
 
 
+@pytest.mark.slow
 async def test_retry_with_the_same_key_is_applied_once(call):
     await call("POST", "/counts")
     sale = (await call("POST", "/purchase", mugs(2))).json["seq"]
@@ -117,6 +121,7 @@ async def test_retry_with_the_same_key_is_applied_once(call):
         assert await level(call) | {"as_of": 0} == before
 
 
+@pytest.mark.slow
 async def test_amendment_with_an_outdated_etag_or_version_is_rejected(call):
     tag = (await call("POST", "/reservations", mugs(3))).headers["etag"]
     assert (await call("GET", "/reservations/1", if_none_match=tag)).status == 304
@@ -159,6 +164,7 @@ async def test_order_is_taken_from_the_listed_locations(call):
     assert [(each["location"], each["on_hand"]) for each in sale["levels"]] == [("back", 13)]
 
 
+@pytest.mark.slow
 async def test_credential_must_allow_every_listed_location(call):
     till, order = holder(call, "sell", ["main"]), mugs(1, locations=BOTH)
     for path in "/ship", "/purchase", "/reservations":
@@ -169,6 +175,7 @@ async def test_credential_must_allow_every_listed_location(call):
         assert (await till("POST", path, mugs(1, location="back"))).status == 403
 
 
+@pytest.mark.slow
 async def test_right_to_sell_is_enough_to_reverse_a_sale_but_not_a_delivery(call):
     till = holder(call, "sell")
     delivery = (await call("POST", "/receive", mugs(1))).json["seq"]
@@ -180,6 +187,7 @@ async def test_right_to_sell_is_enough_to_reverse_a_sale_but_not_a_delivery(call
     assert (await level(call, "location=back"))["on_hand"] == 16
 
 
+@pytest.mark.slow
 async def test_backorder_waits_until_the_watch_reports_its_goods(call):
     created = await call("POST", "/backorders", mugs(12, at_most=12))
     assert (created.status, created.headers["location"]) == (201, "/reservations/1")
@@ -211,6 +219,7 @@ async def test_late_movement_is_already_counted_unless_the_rule_is_turned_off(ca
     assert (await level(call))["on_hand"] == 4
 
 
+@pytest.mark.slow
 async def test_stocktake_lines_can_be_added_to_removed_and_superseded(call):
     async def uncounted():
         return [each["sku"] for each in (await call("GET", "/counts/1/uncounted")).json["items"]]
@@ -246,6 +255,7 @@ async def test_uncounted_levels_are_paginated(call):
     assert [each["sku"] for each in first["items"] + second["items"]] == ["CUP", "MUG"]
 
 
+@pytest.mark.slow
 async def test_items_are_found_by_barcode(call):
     async def found(code):
         return [each["sku"] for each in (await call("GET", f"/barcodes/{code}")).json]
@@ -258,6 +268,7 @@ async def test_items_are_found_by_barcode(call):
     assert (await found("A/1"), await found("other")) == (["MUG"], [])
 
 
+@pytest.mark.slow
 async def test_stock_and_ledger_can_be_read_at_a_seq_or_time(call):
     sale = (await call("POST", "/ship", mugs(3))).json
     await anyio.sleep(5)
@@ -292,6 +303,7 @@ async def test_execute_accepts_the_operations_of_an_order(call):
     assert (found["on_hand"], found["committed"], found["waiting"]) == (7, 2, 9)
 
 
+@pytest.mark.slow
 async def test_invalid_input_is_rejected_with_its_cause(call):
     for method, path, body, name in (
         ("POST", "/ship", mugs(1, locations="main"), "locations"),
@@ -350,6 +362,7 @@ async def test_replayed_execute_warns_of_a_released_reservation(call):
     assert "no units are reserved" in again.headers["distinv-warning"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("path", "verb"), [("/receive", "remove"), ("/ship", "restock")])
 async def test_doubtful_reversal_has_a_warning_header(call, path, verb):
     original = await call("POST", path, {"lines": {"MUG": 1}})

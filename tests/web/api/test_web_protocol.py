@@ -40,6 +40,7 @@ async def exchange(port, *parts, then_eof=False):
         return received + await read_to_end(stream)
 
 
+@pytest.mark.slow
 async def test_request_with_an_upgrade_header_keeps_its_body(call):
     async with served(call.app) as port:
         for parts, expected in (
@@ -54,6 +55,7 @@ async def test_request_with_an_upgrade_header_keeps_its_body(call):
             assert b'"sellable":false' in received
 
 
+@pytest.mark.slow
 async def test_command_is_not_run_if_the_request_body_is_malformed(call):
     before = await last_seq(call)
     delete = b"DELETE /items/PLATE HTTP/1.1\r\nHost: localhost\r\n"
@@ -83,6 +85,7 @@ async def test_oversized_content_length_is_rejected_before_100_continue(call):
             assert statuses(await exchange(port, head + EXPECT + b"\r\n")) == [413]
 
 
+@pytest.mark.slow
 async def test_headers_are_limited_in_size(call):
     big = b"a" * protocol.HEAD_BYTES_MAX
     async with served(call.app) as port:

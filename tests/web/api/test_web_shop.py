@@ -7,7 +7,7 @@ from starlette.applications import Starlette
 from starlette.routing import Mount
 from support.web.asgi_caller import Caller
 
-pytestmark = pytest.mark.anyio
+pytestmark = [pytest.mark.anyio, pytest.mark.slow]
 
 BASKET = {"lines": {"MUG": 2, "PLATE": 1}, "reason": "sold", "reference": "order 7"}
 

@@ -18,6 +18,7 @@ def anyio_backend():
     return jumping_clock("asyncio")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["ship", "purchase"])
 async def test_sale_that_has_happened_is_booked_alone_and_in_execute(call, name):
     assert (await call("POST", f"/{name}", {"lines": {"MUG": 7}})).code == "insufficient_stock"
@@ -30,6 +31,7 @@ async def test_sale_that_has_happened_is_booked_alone_and_in_execute(call, name)
         assert b'"shortfall":9' in await anext(parts)
 
 
+@pytest.mark.slow
 async def test_fulfill_reverse_and_receive_take_happened(call):
     order = (await call("POST", "/backorders", {"lines": {"MUG": 7}})).json["id"]
     await call("POST", f"/reservations/{order}/fulfill", {"happened": True})
@@ -45,6 +47,7 @@ async def test_adjust_and_execute_reject_happened(call):
     assert (await call("POST", "/execute", {"ops": ops, "happened": True})).status == 400
 
 
+@pytest.mark.slow
 async def test_receive_and_adjust_keep_their_released_schema_name(call):
     paths = (await call("GET", "/openapi.json")).json["paths"]
     for path in "/receive", "/adjust":
@@ -52,6 +55,7 @@ async def test_receive_and_adjust_keep_their_released_schema_name(call):
         assert schema["$ref"].endswith("/Movement")
 
 
+@pytest.mark.slow
 async def test_levels_route_lists_short_levels_in_pages(call):
     assert (await call("GET", "/levels?short=true")).json["items"] == []
     await call("POST", "/ship", {"lines": {"MUG": 7, "PLATE": 2}, "happened": True})
@@ -62,6 +66,7 @@ async def test_levels_route_lists_short_levels_in_pages(call):
         assert (await call("GET", f"/levels?short=true&{other}")).status == 400
 
 
+@pytest.mark.slow
 async def test_openapi_describes_happened_and_shortfalls(call):
     schemas = (await call("GET", "/openapi.json")).json["components"]["schemas"]
     assert "shortfall" in schemas["Shipment"]["properties"]["happened"]["description"]

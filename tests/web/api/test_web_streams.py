@@ -78,6 +78,7 @@ async def test_slow_or_reconnecting_readers_receive_every_change(seed):
             ]
 
 
+@pytest.mark.slow
 async def test_revoking_a_credential_ends_all_streams_that_share_its_watch():
     key, last = new_key(), []
     credential = make_credential(key, make_claims("page", "read"))

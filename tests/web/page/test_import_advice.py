@@ -179,6 +179,7 @@ def run(store, monkeypatch, capsys):
 every_case = pytest.mark.parametrize("case", CASES.values(), ids=CASES)
 
 
+@pytest.mark.slow
 @every_case
 def test_advice_works_in_python(case, store, tmp_path):
     list(stock_up(store, case))
@@ -198,6 +199,7 @@ def test_advice_works_in_python(case, store, tmp_path):
     assert stock_of(store.iter_levels()) == case.gives
 
 
+@pytest.mark.slow
 @every_case
 def test_advice_works_in_a_shell(case, store, run, tmp_path):
     list(stock_up(store, case))
@@ -343,6 +345,7 @@ async def test_outcome_tells_what_an_import_over_http_did(call):
         assert (response.status, response.json["outcome"]) == (200, outcome)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("query", "advice"),
     [
@@ -359,6 +362,7 @@ async def test_malformed_mapping_in_a_query_is_explained(call, query, advice):
     assert (response.status, advice in response.json["detail"]) == (400, True)
 
 
+@pytest.mark.slow
 @pytest.mark.anyio
 async def test_http_import_takes_the_text_of_a_layout_but_no_path(call, tmp_path):
     async def preview(query):

@@ -26,6 +26,7 @@ def start_namesake(monkeypatch):
     monkeypatch.setattr(Namesakes, "serving", lambda self: (server,))
 
 
+@pytest.mark.slow
 async def test_page_and_status_check_show_a_namesake(shop, monkeypatch):
     async def is_shown():
         return "own stock: &lt;drill&gt; at 10.0.0.7:4747" in await shop.text("/")

@@ -56,6 +56,7 @@ async def test_overview_supports_search_filters_and_paging(shop):
     assert await listed("page=2") == await listed("page=99") == ["MUG"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", ["/", MUG, COUNT, "/ui/stocktakes"])
 async def test_unchanged_view_returns_304(shop, path):
     await shop.client.open_count()
@@ -66,12 +67,14 @@ async def test_unchanged_view_returns_304(shop, path):
     assert (await shop.get(path, if_none_match=version)).status == 200
 
 
+@pytest.mark.slow
 async def test_form_says_that_open_orders_prevent_a_write_off(shop):
     await shop.client.reserve({"MUG": 4})
     rejected = await shop.post(MUG, action="adjust", quantity="2", direction="remove", key="a")
     assert b"3 would remain, but orders need 4" in rejected.body
 
 
+@pytest.mark.slow
 async def test_form_is_applied_once_and_keeps_its_input_if_rejected(shop):
     for _ in range(2):
         done = await shop.post(MUG, action="receive", quantity="3", key="a")
@@ -97,6 +100,7 @@ async def test_form_keeps_its_key_after_a_timeout(shop):
     assert await shop.client.available("MUG") == 8
 
 
+@pytest.mark.slow
 @both_loops
 async def test_concurrent_and_repeated_scans_are_counted_once_each(shop):
     assert (await shop.post("/ui/stocktakes")).headers["location"] == COUNT
@@ -112,6 +116,7 @@ async def test_concurrent_and_repeated_scans_are_counted_once_each(shop):
     assert b"is closed" in (await shop.post(COUNT, code="MUG")).body
 
 
+@pytest.mark.slow
 async def test_waiting_units_are_shown_only_while_a_backorder_waits(shop):
     version = (await shop.get(MUG)).headers["etag"]
     order = await shop.client.backorder({"MUG": 7})
@@ -129,6 +134,7 @@ async def test_waiting_units_are_shown_only_while_a_backorder_waits(shop):
     assert cells(await shop.text(MUG), "levels")[1] == ["main", "9", "8"]
 
 
+@pytest.mark.slow
 async def test_late_movement_is_shown_as_already_counted(shop):
     counted = await shop.client.set_on_hand("MUG", 3, force=True, reason="count")
     await shop.client.ship({"MUG": 2}, occurred_at=counted.at - timedelta(hours=1))
@@ -139,6 +145,7 @@ async def test_late_movement_is_shown_as_already_counted(shop):
     assert "Shipped · Already counted" in await shop.text("/")
 
 
+@pytest.mark.slow
 async def test_superseded_line_shows_no_difference_and_needs_a_new_total(shop):
     await shop.client.record_count(await shop.client.open_count(), {"MUG": 9})
     version = (await shop.get(COUNT)).headers["etag"]
@@ -151,6 +158,7 @@ async def test_superseded_line_shows_no_difference_and_needs_a_new_total(shop):
     assert cells(await shop.text(COUNT), "lines")[1][:4] == ["Blue mug MUG", "4", "3", "−1"]
 
 
+@pytest.mark.slow
 async def test_scan_and_search_find_an_item_by_its_barcodes(shop):
     await shop.client.open_count()
     await shop.client.put_item("MUG", barcodes=["0012345678905", "BOX-1"])
@@ -162,6 +170,7 @@ async def test_scan_and_search_find_an_item_by_its_barcodes(shop):
     assert b"No item has the code" in (await shop.post(COUNT, code="BOX-1")).body
 
 
+@pytest.mark.slow
 async def test_page_escapes_user_text(shop):
     text = '"><i>{0}'
     async with shop.cluster.client(text) as client:
@@ -175,6 +184,7 @@ async def test_page_escapes_user_text(shop):
         assert "&#34;&gt;&lt;i&gt;{0}" in html
 
 
+@pytest.mark.slow
 async def test_other_sites_can_link_to_the_page_but_not_submit_forms(shop):
     shop.headers = {"sec_fetch_site": "cross-site", "sec_fetch_mode": "navigate"}
     assert (await shop.get("/")).status == 200
@@ -206,6 +216,7 @@ async def test_visitor_has_the_name_and_rights_of_the_credential(shop):
     assert "not accepted" in await shop.text("/")
 
 
+@pytest.mark.slow
 @both_loops
 async def test_revoked_visitor_stays_locked_out_during_an_outage(shop):
     await shop.sign_in(make_credential(KEY, make_claims("ramp", "read")))
@@ -217,6 +228,7 @@ async def test_revoked_visitor_stays_locked_out_during_an_outage(shop):
     assert (await shop.get("/")).status == 503
 
 
+@pytest.mark.slow
 async def test_page_hides_stock_without_the_read_right(shop):
     seller, reader = make_credential(KEY, make_claims("a", "sell")), make_claims("a", "read")
     for credential in seller, replace(seller, claims=reader), make_credential(new_key(), reader):
@@ -232,6 +244,7 @@ async def test_page_links_work_when_mounted(shop):
     assert {(await shop.get(link)).status for link in links} == {200}
 
 
+@pytest.mark.slow
 async def test_language_follows_the_browser_until_one_is_chosen(shop):
     assert "Ausverkauft" in await shop.text("/", accept_language="fr,de-AT;q=0.8,en;q=0.5")
     cookie = (await shop.get("/?lang=en")).headers["set-cookie"].partition(";")[0]
@@ -290,6 +303,7 @@ def at_hour(hour):
     return datetime(2020, 1, 31, hour, tzinfo=UTC)
 
 
+@pytest.mark.slow
 async def test_backdated_line_keeps_its_time_when_a_scan_is_taken_back(shop):
     sheet = f"{COUNT}&at={quote('2020-01-31T10:00+02:00')}"
     await shop.client.open_count()
@@ -301,6 +315,7 @@ async def test_backdated_line_keeps_its_time_when_a_scan_is_taken_back(shop):
     assert await shop.client.available("MUG") == 20 - 2 + 5
 
 
+@pytest.mark.slow
 async def test_backdated_scan_is_reported_as_superseded(shop):
     await shop.client.set_on_hand("MUG", 4, force=True, reason="count")
     await shop.client.open_count()
@@ -308,6 +323,7 @@ async def test_backdated_scan_is_reported_as_superseded(shop):
     assert "notice warn actions" in await shop.text(done.headers["location"])
 
 
+@pytest.mark.slow
 async def test_invalid_time_of_a_count_records_nothing(shop):
     await shop.client.open_count()
     for text in "noon", "2020-01-31", "2999-01-01T08:00", "0001-01-01T00:00":
@@ -335,6 +351,7 @@ async def test_http_api_takes_the_time_of_a_count(shop):
     assert b'"superseded":true' in answer.body
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("answer", "is_open"), [("yes", False), ("no", False), ("yes", True)])
 async def test_undo_of_a_counted_sale_asks_whether_the_goods_came_back(shop, answer, is_open):
     undo = f"/ui/undo?seq={(await shop.client.ship({'MUG': 2})).seq}"
@@ -349,6 +366,7 @@ async def test_undo_of_a_counted_sale_asks_whether_the_goods_came_back(shop, ans
     assert await shop.client.available("MUG") == (5 if answer == "yes" else 3)
 
 
+@pytest.mark.slow
 async def test_undone_count_is_not_reported_as_unchanged(shop):
     count = await shop.client.set_on_hand("MUG", 50, force=True, reason="count")
     await shop.client.receive({"MUG": 7}, occurred_at=at_hour(8))

@@ -63,6 +63,7 @@ def rows_of(response):
     return list(csv.DictReader(response.body.decode("utf-8-sig").splitlines()))
 
 
+@pytest.mark.slow
 async def test_reordering_lists_the_shortest_supply_of_the_branch_first(client, get):
     await client.purchase({"MUG": 10, "TEA": 2500}, location="york", occurred_at=ago(3))
     await client.purchase({"MUG": 55}, happened=True)
@@ -80,6 +81,7 @@ async def test_reordering_lists_the_shortest_supply_of_the_branch_first(client, 
     assert b"Not sellable" in (await get("/?location=")).body
 
 
+@pytest.mark.slow
 async def test_reordering_reads_no_history_for_a_poll_or_the_next_page(client, get, monkeypatch):
     await get("/ui/reorder")
     await client.purchase({"MUG": 1})
@@ -144,6 +146,7 @@ async def test_reordering_of_a_partition_has_its_share_of_each_order():
     assert shares[0] | shares[1] == {sku: str(units) for sku, units in lines.items()}
 
 
+@pytest.mark.slow
 async def test_unfinished_reordering_holds_up_no_sale_and_no_other_view(client, get, monkeypatch):
     has_begun = anyio.Event()
     may_continue = anyio.Event()
@@ -167,6 +170,7 @@ async def test_unfinished_reordering_holds_up_no_sale_and_no_other_view(client, 
     assert await units_sold(get) == {"MUG": "1"}
 
 
+@pytest.mark.slow
 async def test_reordering_lets_other_tasks_run_after_each_command(get, monkeypatch):
     events = []
     read = MovementReader.read
@@ -194,6 +198,7 @@ async def test_history_of_a_branch_follows_only_its_movements(client, get):
     assert b"R-41" in (await get(path, if_none_match=etag)).body
 
 
+@pytest.mark.slow
 async def test_history_download_has_event_times_and_counts_but_no_hashes(client, get):
     at = ago(3)
     await client.set_on_hand("MUG", 9, reason="count", force=True, note=f"import {HASH}")
@@ -210,6 +215,7 @@ async def test_history_download_has_event_times_and_counts_but_no_hashes(client,
     assert (sale["Note"], count["Movement"]) == ("gift", "Counted")
 
 
+@pytest.mark.slow
 async def test_feed_and_warnings_are_those_of_the_location_shown(client, get):
     await client.purchase({"MUG": 1}, location="york", reference="quiet-branch")
     for _ in range(31):

@@ -46,6 +46,7 @@ async def mugs(shop):
     return [(await shop.client.level("MUG", name)).on_hand for name in ("main", "york", "leeds")]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("chosen", ["york", ""])
 async def test_every_link_and_form_keeps_the_location(shop, chosen):
     await shop.client.open_count(location="york")
@@ -68,6 +69,7 @@ async def test_every_link_and_form_keeps_the_location(shop, chosen):
     assert visited >= {"/ui/order", "/ui/booking", "/ui/stocktake", "/ui/report", "/ui/edit-item"}
 
 
+@pytest.mark.slow
 async def test_only_a_new_tab_starts_at_the_remembered_location(shop):
     cookie = (await shop.get("/?location=york")).headers["set-cookie"].partition(";")[0]
     assert selected(await shop.text(MUG, cookie=cookie)) == {"york"}
@@ -77,12 +79,14 @@ async def test_only_a_new_tab_starts_at_the_remembered_location(shop):
     assert "set-cookie" not in (await shop.get("/?location=leeds", if_none_match='"a"')).headers
 
 
+@pytest.mark.slow
 async def test_location_that_is_changed_in_a_form_holds(shop):
     answer = await shop.post(f"{MUG}&location=york", quantity=1, location="leeds")
     assert "location=leeds" in answer.headers["location"]
     assert await mugs(shop) == [5, 10, 11]
 
 
+@pytest.mark.slow
 async def test_clerk_who_looks_at_another_branch_must_choose_where_to_book(shop):
     claims = make_claims("clerk", "read,receive,count", locations=["york"])
     signed_in = await shop.sign_in(make_credential(KEY, claims))
@@ -93,11 +97,13 @@ async def test_clerk_who_looks_at_another_branch_must_choose_where_to_book(shop)
     assert await mugs(shop) == [5, 10, 10]
 
 
+@pytest.mark.slow
 async def test_return_goes_to_the_chosen_location(shop):
     sale = await shop.client.purchase({"MUG": 1}, location="leeds")
     assert selected(await shop.text(f"/ui/booking?seq={sale.seq}&location=york")) == {"york"}
 
 
+@pytest.mark.slow
 async def test_sold_out_follows_the_stock_of_the_branch(shop):
     address = "/?location=york&show=sold-out"
     assert keys(await shop.text(address)) == []
@@ -108,6 +114,7 @@ async def test_sold_out_follows_the_stock_of_the_branch(shop):
     assert keys(await shop.text(address)) == []
 
 
+@pytest.mark.slow
 async def test_orders_and_report_are_those_of_the_branch(shop):
     for name in "leeds", "york":
         order = await shop.client.reserve({"MUG": 1}, location=name)
@@ -117,6 +124,7 @@ async def test_orders_and_report_are_those_of_the_branch(shop):
     assert [row["Location"] for row in await download(shop, "report", "location=york")] == ["york"]
 
 
+@pytest.mark.slow
 async def test_stocktakes_of_the_branch_have_pages(shop):
     for name in ["leeds"] + ["york"] * 21:
         await shop.client.discard_count(await shop.client.open_count(location=name))
@@ -124,6 +132,7 @@ async def test_stocktakes_of_the_branch_have_pages(shop):
     assert keys(await shop.text("/ui/stocktakes?location=york&page=2")) == ["2"]
 
 
+@pytest.mark.slow
 async def test_cut_suggestions_say_how_to_go_on(shop):
     for number in range(7):
         item = await shop.client.put_item(f"TEE-{number}")
@@ -131,6 +140,7 @@ async def test_cut_suggestions_say_how_to_go_on(shop):
     assert b"2 more items match" in (await shop.post("/ui/scan", code="tee")).body
 
 
+@pytest.mark.slow
 async def test_stock_is_sorted_and_searched_without_accents(shop):
     await shop.client.put_item("A", name="Crème 100")
     await shop.client.put_item("B", name="Creme 2")
@@ -147,6 +157,7 @@ async def test_stock_is_sorted_and_searched_without_accents(shop):
     assert keys(await shop.text("/?q=creme")) == ["B"]
 
 
+@pytest.mark.slow
 async def test_name_of_an_item_always_comes_with_its_sku(shop):
     await shop.client.record_count(await shop.client.open_count(), {"MUG": 4})
     await shop.client.reserve({"MUG": 1})
@@ -157,6 +168,7 @@ async def test_name_of_an_item_always_comes_with_its_sku(shop):
         assert set(re.findall(r"Blue mug\W*(\w*)", text)) == {"MUG"}, address
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("headings", ["sku,quantity", "Artikel,Menge,Farbton"])
 async def test_upload_books_at_the_chosen_location_only_this_time(shop, headings):
     browser = Tab(shop.app, sec_fetch_site="same-origin")
@@ -174,6 +186,7 @@ async def test_upload_books_at_the_chosen_location_only_this_time(shop, headings
     assert await mugs(shop) == [9, 17, 15]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", [MUG, "/ui/scan"])
 async def test_delivery_that_is_dated_before_a_count_is_not_added_again(shop, path):
     count = await shop.client.set_on_hand("MUG", 22, location="york", reason="count", force=True)
@@ -192,6 +205,7 @@ async def test_delivery_that_is_dated_before_a_count_is_not_added_again(shop, pa
     assert await mugs(shop) == [5, 22, 10]
 
 
+@pytest.mark.slow
 async def test_saved_location_wins_over_the_chosen_one(shop):
     browser = Tab(shop.app)
     await upload(browser, "", "Artikel,Menge\nMUG,1\n")
@@ -202,6 +216,7 @@ async def test_saved_location_wins_over_the_chosen_one(shop):
     assert await mugs(shop) == [5, 10, 13]
 
 
+@pytest.mark.slow
 async def test_cumulative_orders_stay_at_main(shop):
     browser = Tab(shop.app)
     text = "order,sku,quantity\nA1,MUG,1\n"
@@ -214,6 +229,7 @@ async def test_cumulative_orders_stay_at_main(shop):
     assert await mugs(shop) == [2, 6, 10]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("first", "second"), [("main", "york"), ("york", "")])
 async def test_earlier_booking_is_completed_at_its_location(shop, first, second):
     browser = Tab(shop.app)
@@ -227,6 +243,7 @@ async def test_earlier_booking_is_completed_at_its_location(shop, first, second)
     assert await mugs(shop) == [6, 11, 10]
 
 
+@pytest.mark.slow
 async def test_undone_upload_does_not_decide_the_location(shop):
     browser = Tab(shop.app)
     text = "sku,quantity\nMUG,1\n"
@@ -236,6 +253,7 @@ async def test_undone_upload_does_not_decide_the_location(shop):
     assert "earlier booking was at" not in await upload(browser, "york", text)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("chosen", ["york", ""])
 async def test_source_of_a_move_does_not_change_the_choice(shop, chosen):
     browser = Tab(shop.app)
@@ -249,6 +267,7 @@ async def test_source_of_a_move_does_not_change_the_choice(shop, chosen):
         assert forms_in(browser.html)[-1].fields["location"] == shown
 
 
+@pytest.mark.slow
 async def test_orders_of_a_branch_are_read_again_only_after_its_changes(shop):
     async def version():
         await anyio.sleep(1)
@@ -275,6 +294,7 @@ async def test_history_offers_to_search_all_locations(shop):
     assert "Blue mug" in await browser.open(link.replace("&amp;", "&"))
 
 
+@pytest.mark.slow
 async def test_accented_name_is_folded_once(shop, monkeypatch):
     await shop.client.put_item("A", name="Crème bowl")
     await shop.text("/?q=bowl")

@@ -32,6 +32,7 @@ async def claim(shop, request):
     return claim
 
 
+@pytest.mark.slow
 async def test_every_view_names_a_claim_and_says_what_to_do(shop, claim):
     for path in "/", MUG, "/ui/orders", "/ui/claims", "/ui/claims?sku=MUG", f"{CLAIM}&ship=1":
         html = await shop.text(path)
@@ -49,6 +50,7 @@ async def test_every_view_names_a_claim_and_says_what_to_do(shop, claim):
     assert keys(await shop.text("/ui/claims?sku=FLOUR")) == []
 
 
+@pytest.mark.slow
 async def test_claimed_units_are_neither_reserved_nor_backordered(shop, claim):
     await shop.client.backorder({"MUG": 4})
     assert cells(await shop.text(MUG), "levels")[1] == ["main", "5", "0", "4", "2"]
@@ -60,6 +62,7 @@ async def test_claimed_units_are_neither_reserved_nor_backordered(shop, claim):
     assert "Other backorders" not in html
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("language", ["en", "de"])
 async def test_stock_download_with_claims_can_be_imported(shop, claim, language, tmp_path):
     path = tmp_path / "stock.csv"
@@ -69,6 +72,7 @@ async def test_stock_download_with_claims_can_be_imported(shop, claim, language,
     assert (await shop.client.level("MUG")).on_hand == 5
 
 
+@pytest.mark.slow
 async def test_claim_cannot_be_shipped_committed_or_amended(shop, claim):
     for action in "ship", "commit", "amend":
         answer = await shop.post(CLAIM, action=action, version=claim.version)
@@ -77,6 +81,7 @@ async def test_claim_cannot_be_shipped_committed_or_amended(shop, claim):
     assert (await shop.client.get_reservation(claim)).version == claim.version
 
 
+@pytest.mark.slow
 async def test_orphaned_claim_can_be_released_after_a_warning(shop, claim):
     assert 'value="cancel"' not in await shop.text(CLAIM)
     assert "only if the till has lost its data" in await shop.text(f"{CLAIM}&cancel=1")
@@ -86,6 +91,7 @@ async def test_orphaned_claim_can_be_released_after_a_warning(shop, claim):
     assert WORDS not in await shop.text(MUG)
 
 
+@pytest.mark.slow
 async def test_claim_shrinks_and_disappears_as_the_till_books_it(shop, claim):
     await shop.client.fulfill(claim, {"MUG": 1})
     assert cells(await shop.text(MUG), "levels")[1] == ["main", "4", "0", "1"]
@@ -97,6 +103,7 @@ async def test_claim_shrinks_and_disappears_as_the_till_books_it(shop, claim):
     assert b"the sale has been booked" in (await shop.post(CLAIM, action="cancel")).body
 
 
+@pytest.mark.slow
 async def test_plain_live_stock_lists_no_reservations(shop, claim, monkeypatch):
     monkeypatch.delattr(query_builders, "list_reservations")
     async with LiveStock(shop.client) as stock:
@@ -104,6 +111,7 @@ async def test_plain_live_stock_lists_no_reservations(shop, claim, monkeypatch):
         assert stock.available("MUG") == 3
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_loaded", [False, True])
 async def test_first_page_of_a_new_app_shows_old_claims(shop, claim, is_loaded):
     for _ in range(40):
@@ -132,6 +140,7 @@ async def test_rejection_does_not_call_a_claim_an_order(shop):
     assert b"since been sold" in (await shop.post("/ui/undo?seq=3")).body
 
 
+@pytest.mark.slow
 async def test_claims_do_not_crowd_orders_out_of_the_list(shop, monkeypatch):
     monkeypatch.setattr(listing, "ROWS", 2)
     ids = []

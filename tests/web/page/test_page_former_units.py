@@ -38,6 +38,7 @@ async def downloaded(shop):
     return [f"{row['Change']} {row['Unit']}" for row in csv.DictReader(text.splitlines())]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "commands",
     [
@@ -61,6 +62,7 @@ async def test_equal_entries_in_two_scales_show_no_guessed_quantity(shop):
     assert await downloaded(shop) == ["15 ?", "-1.5 kg", "15 ?"]
 
 
+@pytest.mark.slow
 async def test_deleted_item_keeps_its_unit(shop):
     _, sale, _ = await book(shop, [CREATE, RECEIVE], [SELL], [DELETE])
     page = await shop.text("/ui/history?sku=OIL")
@@ -69,6 +71,7 @@ async def test_deleted_item_keeps_its_unit(shop):
     assert cells(await shop.text(f"/ui/booking?seq={sale}"), "return")[1][1] == "1.5 kg"
 
 
+@pytest.mark.slow
 async def test_booking_and_chart_do_not_mix_units(shop):
     _, seq = await book(shop, [CREATE, RECEIVE], [SELL, IN_GRAMS, calls.receive({"OIL": 2})])
     lines = cells(await shop.text(f"/ui/booking?seq={seq}"), "return")[1:]
@@ -76,6 +79,7 @@ async def test_booking_and_chart_do_not_mix_units(shop):
     assert "between 0\xa0g and 2\xa0g" in await shop.text("/ui/article?sku=OIL")
 
 
+@pytest.mark.slow
 async def test_only_changed_items_need_the_query_and_servers_may_reject_it(shop, monkeypatch):
     asked = []
 

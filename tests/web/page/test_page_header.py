@@ -178,6 +178,7 @@ async def test_every_form_that_is_entered_late_at_a_branch_agrees_with_the_shelf
         assert entries[0].reference == ("A1" if kind == "orders" else "R-1"), (path, kind)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shown", ["york", ""])
 @pytest.mark.parametrize(
     "key",
@@ -194,6 +195,7 @@ async def test_receipt_of_another_branch_is_returned_to_the_workplace(client, ta
     assert tab.links("Scan") == ["/ui/scan?location=leeds"]
 
 
+@pytest.mark.slow
 async def test_forms_ask_if_no_location_is_chosen(client, tab):
     sale = await client.purchase({"MUG": 1}, location="york")
     views = dict.fromkeys(["receive", "count", "adjust"], ITEM)
@@ -210,6 +212,7 @@ async def test_forms_ask_if_no_location_is_chosen(client, tab):
     assert await mugs(client) == [2, 50, 49]
 
 
+@pytest.mark.slow
 async def test_upload_asks_only_if_the_file_has_no_location(client, tab):
     await tab.open("/ui/files")
     upload = tab.form("upload")
@@ -221,6 +224,7 @@ async def test_upload_asks_only_if_the_file_has_no_location(client, tab):
     assert await mugs(client) == [1, 53, 52]
 
 
+@pytest.mark.slow
 async def test_file_with_another_time_is_still_recognized(client, tab):
     await tab.open("/ui/files?location=york")
     upload = tab.form("upload")
@@ -233,6 +237,7 @@ async def test_file_with_another_time_is_still_recognized(client, tab):
     assert await mugs(client) == [1, 50, 52]
 
 
+@pytest.mark.slow
 async def test_undo_of_goods_that_came_back_has_the_header(client, tab):
     sale = await client.purchase({"MUG": 1}, location="york", occurred_at=tab.ago(9))
     for name in "leeds", "york":
@@ -243,6 +248,7 @@ async def test_undo_of_goods_that_came_back_has_the_header(client, tab):
     assert await mugs(client) == [1, 7, 7]
 
 
+@pytest.mark.slow
 async def test_older_count_says_that_it_changed_nothing(client, tab):
     await tab.open(f"{ITEM}&location=york")
     await tab.form("count").submit(tab, quantity="")
@@ -269,6 +275,7 @@ async def references(client):
     return [entry.reference async for entry in client.iter_ledger() if entry.reference]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["receive", "adjust", "set"])
 async def test_upload_with_a_reference_is_in_history_and_can_be_undone(client, tab, kind):
     file = "sku,quantity,location,reference\nMUG,2,york,\nMUG,3,leeds,OWN\n"
@@ -320,6 +327,7 @@ async def test_upload_says_if_its_reference_is_unused_or_invalid(client, tab):
     assert await references(client) == ["A1"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("workplace", ["york", ""])
 @pytest.mark.parametrize(
     ("kind", "file", "stock"),
@@ -351,6 +359,7 @@ async def test_blank_location_in_another_programs_file_is_rejected(client, tab):
     assert await mugs(client) == [1, 3, 50]
 
 
+@pytest.mark.slow
 async def test_time_and_reference_of_an_upload_can_be_changed_in_the_preview(client, tab):
     await client.purchase({"MUG": 2}, location="york", occurred_at=tab.ago(3))
     await preview(tab, "sku,on_hand\nMUG,20\n", "set", arrived_at=tab.typed(1), reference="old")

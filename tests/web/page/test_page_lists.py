@@ -48,6 +48,7 @@ def facts(html):
 # --- Stock ------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 async def test_low_stock_lists_reorder_points_and_includes_sold_out_items(shop):
     await shop.client.put_item("GONE")
     await shop.client.set_thresholds("MUG", reorder_point=8)
@@ -62,6 +63,7 @@ async def test_low_stock_lists_reorder_points_and_includes_sold_out_items(shop):
     assert (row["SKU"], row["Reorder point"]) == ("FLOUR", Decimal("2.5"))
 
 
+@pytest.mark.slow
 async def test_location_filter_follows_the_stock(shop):
     await shop.client.put_location("back", sellable=False)
     assert keys(await shop.text("/?location=back")) == []
@@ -90,6 +92,7 @@ async def test_server_with_a_damaged_store_is_shown(shop):
     assert (await shop.text("/")).count("Data needs repair") == 1
 
 
+@pytest.mark.slow
 async def test_server_list_names_the_election_in_use(shop, monkeypatch):
     monkeypatch.setattr("distinv.web.page.overview._STATUS_TIMEOUT_S", 30)
     assert "Leader election: bully" in await shop.text("/?servers=1")
@@ -112,6 +115,7 @@ async def test_servers_take_one_line_until_one_fails(shop):
 # --- Items ------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 async def test_new_item_is_created_once_and_never_replaces_another(shop):
     path = f"{NEW}?barcode=77&back={quote(COUNT)}"
     form = fields(await shop.text(path)) | {"sku": " OIL ", "name": "Oil", "unit": "l"}
@@ -127,6 +131,7 @@ async def test_new_item_is_created_once_and_never_replaces_another(shop):
     assert (await shop.client.get_item("MUG")).name == "Blue mug"
 
 
+@pytest.mark.slow
 async def test_invalid_item_is_rejected_as_a_whole(shop):
     many = "\n".join(map(str, range(101)))
     wrong = {"sku": " ", "scale": "13", "reorder_point": "1.5", "name": "x" * 256, "barcodes": many}
@@ -137,6 +142,7 @@ async def test_invalid_item_is_rejected_as_a_whole(shop):
     assert b"no stock or orders" in (await shop.post(EDIT, **form | {"unit": "kg"})).body
 
 
+@pytest.mark.slow
 async def test_simultaneous_edits_of_different_fields_are_merged(shop):
     await shop.client.put_item("MUG", name=" Blue\nmug ", barcodes=["A", "B"])
     form = fields(await shop.text(EDIT))
@@ -150,6 +156,7 @@ async def test_simultaneous_edits_of_different_fields_are_merged(shop):
     assert ("Reorder point", "2") in facts(await shop.text(MUG))
 
 
+@pytest.mark.slow
 async def test_edit_of_a_field_that_someone_else_changed_is_questioned(shop):
     form = fields(await shop.text(EDIT)) | {"reorder_point": "3"}
     await shop.client.set_thresholds("MUG", reorder_point=9)
@@ -163,6 +170,7 @@ async def test_edit_of_a_field_that_someone_else_changed_is_questioned(shop):
     assert "Red mug" in html
 
 
+@pytest.mark.slow
 async def test_unit_changes_together_with_the_reorder_point(shop):
     path = "/ui/edit-item?sku=FLOUR"
     await shop.client.set_thresholds("FLOUR", reorder_point=2000)
@@ -174,6 +182,7 @@ async def test_unit_changes_together_with_the_reorder_point(shop):
     assert not await shop.client.list_low_stock()
 
 
+@pytest.mark.slow
 async def test_barcode_of_another_item_needs_confirmation(shop):
     html = (await shop.post(NEW, sku="CUP", barcodes="036000291452")).body.decode()
     assert "036000291452 already belongs to Blue mug (MUG)." in html
@@ -184,6 +193,7 @@ async def test_barcode_of_another_item_needs_confirmation(shop):
 # --- Orders -----------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 async def test_open_orders_are_merged_paged_and_filtered(shop, monkeypatch):
     monkeypatch.setattr(listing, "ROWS", 2)
     await shop.client.backorder({"FLOUR": 1}, reference="B-1")
@@ -202,12 +212,14 @@ async def test_open_orders_are_merged_paged_and_filtered(shop, monkeypatch):
     assert [row["Order"] for row in await download(shop, "orders")] == [*"134567"]
 
 
+@pytest.mark.slow
 async def test_downloads_name_movements_and_states_as_the_page_does(shop):
     await shop.client.reserve({"MUG": 1})
     for table, word in ("history", "Eingang"), ("orders", "Reserviert"):
         assert f';"{word}";' in await shop.text(f"/ui/download?table={table}&lang=de")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("commit", [False, True])
 async def test_order_page_asks_before_it_ships(shop, commit):
     order = await shop.client.reserve({"MUG": 3}, commit=commit)
@@ -222,6 +234,7 @@ async def test_order_page_asks_before_it_ships(shop, commit):
     assert (await shop.client.level("MUG")).on_hand == 4
 
 
+@pytest.mark.slow
 async def test_headings_show_the_reference_if_there_is_one(shop):
     order = await shop.client.reserve({"MUG": 1}, reference="<WEB-501>")
     shipped = await shop.client.fulfill(order)
@@ -237,6 +250,7 @@ async def test_headings_show_the_reference_if_there_is_one(shop):
         assert f"<title>{heading}" in html
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["orders", "history"])
 async def test_search_finds_another_case_but_prefers_the_typed_one(shop, name, monkeypatch):
     monkeypatch.setattr("distinv.web.page.search._SAMPLE_ROWS", 1)
@@ -251,6 +265,7 @@ async def test_search_finds_another_case_but_prefers_the_typed_one(shop, name, m
     assert await download(shop, name, "reference=web-50") == []
 
 
+@pytest.mark.slow
 async def test_search_finds_a_checkout_by_its_order_number(shop):
     for reference in "checkout:web:1001", "checkout:web:A-7":
         await shop.client.reserve({"MUG": 1}, reference=reference)
@@ -258,6 +273,7 @@ async def test_search_finds_a_checkout_by_its_order_number(shop):
     assert "checkout:web:A-7" in await shop.text("/ui/orders?reference=a-7")
 
 
+@pytest.mark.slow
 async def test_search_prefers_a_deleted_sku_to_another_case(shop):
     await shop.client.put_item("mug")
     await shop.client.receive({"mug": 1})
@@ -266,6 +282,7 @@ async def test_search_prefers_a_deleted_sku_to_another_case(shop):
     assert "Blue mug" not in await shop.text("/ui/history?sku=mug")
 
 
+@pytest.mark.slow
 async def test_order_shows_its_goods_and_ships_once(shop):
     path = "/ui/order?id=1"
     order = await shop.client.backorder({"MUG": 8})
@@ -300,6 +317,7 @@ async def test_order_shows_its_goods_and_ships_once(shop):
 # --- History ----------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 async def test_history_is_paged_and_filtered(shop, monkeypatch):
     async def changes(path):
         return [row[-3] for row in cells(await shop.text(path), "history")[1:]]
@@ -351,6 +369,7 @@ async def counted(shop):
     return {line.sku: line.variance for line in (await shop.client.get_count(1)).lines}
 
 
+@pytest.mark.slow
 async def test_scan_keeps_a_count_that_another_process_adds_meanwhile(shop, monkeypatch):
     await shop.client.open_count()
     record = type(shop.client).record_count
@@ -379,6 +398,7 @@ async def test_scans_count_once_on_servers_that_cannot_add(shop, monkeypatch):
     assert await counted(shop) == {"MUG": -3}
 
 
+@pytest.mark.slow
 async def test_stray_scan_is_taken_back_once_and_keeps_later_sales(shop):
     line = f"{COUNT}&sku=MUG"
     await shop.client.record_count(await shop.client.open_count(), {"MUG": 6})
@@ -395,6 +415,7 @@ async def test_stray_scan_is_taken_back_once_and_keeps_later_sales(shop):
     assert await counted(shop) == {}, "a count of 0 would write off the stock"
 
 
+@pytest.mark.slow
 async def test_items_of_another_stocktake_are_left_out_since_a_time(shop):
     await shop.client.open_count()
     await shop.client.receive({"FLOUR": 500})
@@ -410,6 +431,7 @@ async def test_items_of_another_stocktake_are_left_out_since_a_time(shop):
     assert keys(mistyped) == []
 
 
+@pytest.mark.slow
 async def test_uncounted_items_can_be_counted_as_none(shop):
     path = f"{COUNT}&show=uncounted"
     await shop.client.open_count()
@@ -429,6 +451,7 @@ def apply_address(html):
     return re.search(r'action="([^"]*version=[^"]*)"', html)[1].replace("&amp;", "&")
 
 
+@pytest.mark.slow
 async def test_only_the_reviewed_differences_are_applied(shop):
     async def review():
         html = await shop.text(REVIEW)
@@ -449,6 +472,7 @@ async def test_only_the_reviewed_differences_are_applied(shop):
     assert await shop.client.available("MUG") == 2
 
 
+@pytest.mark.slow
 async def test_scan_at_the_moment_of_applying_prevents_the_booking(shop, monkeypatch):
     await shop.client.open_count()
     shown = apply_address(await shop.text(REVIEW))
@@ -464,6 +488,7 @@ async def test_scan_at_the_moment_of_applying_prevents_the_booking(shop, monkeyp
     assert await shop.client.available("MUG") == 5
 
 
+@pytest.mark.slow
 async def test_review_is_compared_on_servers_that_cannot_check_the_version(shop, monkeypatch):
     await shop.client.open_count()
     apply = type(shop.client).apply_count
@@ -506,6 +531,7 @@ async def test_buttons_follow_the_rights_and_locations_of_the_credential(shop):
     assert await buttons() == []
 
 
+@pytest.mark.slow
 async def test_lists_escape_user_text(shop):
     text = '"></textarea><i>{0}'
     await shop.client.put_item(text, name=text, unit=text, barcodes=[text])

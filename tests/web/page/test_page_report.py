@@ -17,6 +17,7 @@ def anyio_backend():
     return jumping_clock("asyncio")
 
 
+@pytest.mark.slow
 async def test_report_is_downloaded_in_the_visitors_language(shop):
     await shop.client.put_item("007", unit="kg", scale=2)
     delivery = await shop.client.receive({"007": 300})
@@ -30,6 +31,7 @@ async def test_report_is_downloaded_in_the_visitors_language(shop):
     assert first == '"=""007""";;"main";"kg";0;3;0;0;0;-0,25;0;2,75'
 
 
+@pytest.mark.slow
 async def test_export_route_takes_a_period(shop):
     sale = await shop.client.purchase({"MUG": 2})
     await shop.client.purchase({"MUG": 1})
@@ -37,6 +39,7 @@ async def test_export_route_takes_a_period(shop):
     assert '"MUG","Blue mug","main","each",5,0,2,0,0,0,0,3\n' in text
 
 
+@pytest.mark.slow
 async def test_export_route_states_its_period_and_warnings(shop):
     await shop.client.put_item("=杯")
     await shop.client.receive({"=杯": 1})
@@ -46,6 +49,7 @@ async def test_export_route_states_its_period_and_warnings(shop):
     assert headers["distinv-warning"].endswith("for_excel=true")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", ["/ledger?since", "/levels/MUG?at", "/exports/report?until"])
 async def test_year_is_said_to_be_a_seq(shop, path):
     warning = (await shop.get(f"{path}=2025")).headers["distinv-warning"]
@@ -63,6 +67,7 @@ async def test_page_states_the_period_and_the_zone(shop):
     assert name.endswith('-by-booking-date.csv"')
 
 
+@pytest.mark.slow
 async def test_openapi_offers_a_seq_exactly_where_a_route_takes_one(shop):
     await shop.client.open_count()
     for path, methods in (await shop.get("/openapi.json")).json["paths"].items():
@@ -77,6 +82,7 @@ async def test_openapi_offers_a_seq_exactly_where_a_route_takes_one(shop):
             assert (await shop.get(f"{url}?{name}=2999-01-01T00:00Z")).status == 200
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "path", ["/exports/report?until={}T00:00Z", "/ui/download?table=report&to={}"]
 )

@@ -25,6 +25,7 @@ def anyio_backend():
     return jumping_clock("asyncio")
 
 
+@pytest.mark.slow
 async def test_delivery_is_one_command_and_keeps_its_settings(shop):
     await shop.client.put_location("back")
     screen = await visit(shop)
@@ -48,6 +49,7 @@ async def test_delivery_is_one_command_and_keeps_its_settings(shop):
     )
 
 
+@pytest.mark.slow
 async def test_moves_sales_and_write_offs_need_their_settings(shop):
     await shop.client.put_location("back", sellable=False)
     screen = await (await visit(shop)).scan("MUG", "MUG", delivery_note="DN-7")
@@ -69,6 +71,7 @@ async def test_moves_sales_and_write_offs_need_their_settings(shop):
     ]
 
 
+@pytest.mark.slow
 async def test_shortage_names_every_line_and_keeps_them(shop):
     skus = [f"S{number}" for number in range(12)]
     for sku in skus:
@@ -98,6 +101,7 @@ async def test_list_that_changes_after_a_lost_response_is_not_booked_twice(shop)
     assert await on_hand(shop) == 6
 
 
+@pytest.mark.slow
 async def test_empty_form_can_start_several_bookings(shop):
     empty = await visit(shop)
     assert "Scan an item first" in (await empty.send("book")).text
@@ -106,6 +110,7 @@ async def test_empty_form_can_start_several_bookings(shop):
     assert await on_hand(shop) == 7
 
 
+@pytest.mark.slow
 async def test_shared_barcode_and_part_of_a_name_offer_items(shop):
     await shop.client.put_item("CUP", barcodes=[EAN])
     screen = await (await visit(shop)).scan("blue", EAN, EAN)
@@ -118,6 +123,7 @@ async def test_shared_barcode_and_part_of_a_name_offer_items(shop):
     assert screen.lines == [("MUG", "3")]
 
 
+@pytest.mark.slow
 async def test_unknown_barcode_is_assigned_without_losing_lines(shop):
     await shop.client.put_item("MUG", barcodes=["OLD"])
     screen = await (await visit(shop)).scan("MUG", "NEW", "NEW", delivery_note="DN-7")
@@ -139,6 +145,7 @@ async def test_full_list_names_the_scans_that_it_leaves_out(shop, monkeypatch):
     assert "<i>" not in screen.html
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("text", ["22423", "122423", "7", "4711"])
 async def test_code_in_a_quantity_field_must_be_confirmed(shop, text):
     await shop.client.put_item("22423")
@@ -156,6 +163,7 @@ async def test_code_in_a_quantity_field_must_be_confirmed(shop, text):
     assert await on_hand(shop) == 5 + 2 * int(text)
 
 
+@pytest.mark.slow
 async def test_scan_into_another_field_is_pointed_out(shop):
     page = await submit(shop, MUG, action="receive", quantity=EAN)
     assert f"{EAN} is the code of Blue mug" in page.text
@@ -163,6 +171,7 @@ async def test_scan_into_another_field_is_pointed_out(shop):
     assert "contains the code of Blue mug" in screen.text
 
 
+@pytest.mark.slow
 async def test_undo_works_once_and_can_bring_the_lines_back(shop):
     screen = await (await visit(shop)).scan("MUG", "FLOUR", "1200.5", delivery_note="DN-7")
     done = await screen.send("book")
@@ -176,6 +185,7 @@ async def test_undo_works_once_and_can_bring_the_lines_back(shop):
     assert await on_hand(shop, "FLOUR") == 1_200_500
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["delivery", "sale"])
 async def test_undo_leaves_a_later_count_unchanged(shop, kind):
     done = await (await (await visit(shop, f"/ui/scan?kind={kind}")).scan("MUG")).send("book")
@@ -187,6 +197,7 @@ async def test_undo_leaves_a_later_count_unchanged(shop, kind):
     assert await on_hand(shop) == 5
 
 
+@pytest.mark.slow
 async def test_lines_that_were_counted_since_are_not_brought_back(shop):
     done = await (await (await visit(shop)).scan("MUG", "FLOUR", "1.5")).send("book")
     await shop.client.set_on_hand("MUG", 5, force=True, reason="count")
@@ -195,6 +206,7 @@ async def test_lines_that_were_counted_since_are_not_brought_back(shop):
     assert again.lines == [("FLOUR", "1.5")]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "name", "booked", "later"),
     [("move", "destination", "back", "van"), ("write-off", "reason", "damaged", "other")],
@@ -208,6 +220,7 @@ async def test_lines_are_brought_back_with_their_own_settings(shop, kind, name, 
     assert (again.fields["location"], again.fields[name]) == ("main", booked)
 
 
+@pytest.mark.slow
 async def test_undo_says_that_open_orders_need_the_goods(shop):
     done = await submit(shop, MUG, action="receive", quantity="10")
     await shop.client.reserve({"MUG": 8})
@@ -216,6 +229,7 @@ async def test_undo_says_that_open_orders_need_the_goods(shop):
     assert "open orders need" not in (await done.undo()).html
 
 
+@pytest.mark.slow
 async def test_undo_names_the_goods_that_are_gone(shop):
     done = await submit(shop, MUG, action="receive", quantity="10")
     await shop.client.ship({"MUG": 8})
@@ -237,6 +251,7 @@ async def test_undo_can_be_sent_again_after_an_outage(shop):
     assert await on_hand(shop) == 5
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("rights", "kinds", "may_undo"),
     [
@@ -257,6 +272,7 @@ async def test_screen_offers_only_what_the_credential_allows(shop, rights, kinds
         assert "Undone." in (await done.undo()).text
 
 
+@pytest.mark.slow
 async def test_reader_sees_no_scan_screen_and_no_undo(shop):
     await shop.sign_in(make_credential(KEY, make_claims("ann", "read")))
     seq = (await shop.client.ship({"MUG": 1})).seq
@@ -266,6 +282,7 @@ async def test_reader_sees_no_scan_screen_and_no_undo(shop):
     assert "does not allow" in (await visit(shop)).text
 
 
+@pytest.mark.slow
 async def test_undo_is_offered_only_at_the_credentials_locations(shop):
     await shop.client.put_location("back")
     await shop.sign_in(make_credential(KEY, make_claims("ann", "warehouse", locations=["back"])))
@@ -274,6 +291,7 @@ async def test_undo_is_offered_only_at_the_credentials_locations(shop):
         assert ("/ui/undo" in await shop.text(f"/?booked={seq}")) == may_undo
 
 
+@pytest.mark.slow
 async def test_applied_stocktake_can_be_undone(shop):
     await shop.client.record_count(await shop.client.open_count(), {"MUG": 2})
     done = await submit(shop, "/ui/stocktake?id=1", action="apply")
@@ -282,6 +300,7 @@ async def test_applied_stocktake_can_be_undone(shop):
     assert await on_hand(shop) == 5
 
 
+@pytest.mark.slow
 async def test_scan_screen_understands_every_form_of_a_barcode(shop):
     await shop.client.put_item("GUM", barcodes=["042100005264"])
     await shop.client.put_item("BOOK", barcodes=["9780306406157"])
@@ -338,6 +357,7 @@ async def test_history_undoes_a_booking_again_after_its_undo_was_undone(shop):
         assert await on_hand(shop) == 15
 
 
+@pytest.mark.slow
 async def test_reader_cannot_return_goods_or_create_a_location(shop):
     await shop.client.purchase({"MUG": 1})
     sale = await newest_booking(shop)
@@ -347,6 +367,7 @@ async def test_reader_cannot_return_goods_or_create_a_location(shop):
     assert (await submit(shop, "/ui/locations", name="van")).status == 403
 
 
+@pytest.mark.slow
 async def test_move_leads_to_a_new_location_and_keeps_its_lines(shop):
     screen = await (await (await visit(shop)).scan("MUG")).send("kind move")
     assert "A move needs a second location" in screen.text

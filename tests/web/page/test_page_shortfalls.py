@@ -61,6 +61,7 @@ async def page(distinv_cluster):
             yield Visitor(client, stock, app)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", ["/", MUG, "/ui/orders?location=main", "/ui/claims?sku=MUG"])
 async def test_view_names_a_shortfall_until_it_is_paid_off(page, path):
     assert "verkauft, aber nicht in den Büchern" in await page.open(path, accept_language="de")
@@ -73,6 +74,7 @@ async def test_view_names_a_shortfall_until_it_is_paid_off(page, path):
     assert WORDS not in text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", ["/", "/ui/orders", "/ui/claims"])
 async def test_view_reads_only_the_short_levels_that_it_shows(page, monkeypatch, path):
     skus = [f"BAG-{number:03}" for number in range(300)]
@@ -91,6 +93,7 @@ async def test_view_reads_only_the_short_levels_that_it_shows(page, monkeypatch,
     assert skus[-1] not in read_skus
 
 
+@pytest.mark.slow
 async def test_shortfall_and_claim_are_one_figure(page):
     await page.client.backorder({"MUG": 1}, reference="distinv-till:back:7")
     assert f"{HEADING} main 0 0 6" in await page.open(MUG)
@@ -99,6 +102,7 @@ async def test_shortfall_and_claim_are_one_figure(page):
     assert "MUG main All movements 5 MUG main distinv-till:back:7" in await page.open("/ui/claims")
 
 
+@pytest.mark.slow
 async def test_feed_shows_the_units_that_moved(page):
     assert f"Sold · front-1 MUG −7 {HEADING}: 5" in await page.open("/")
     await page.client.put_location("back")
@@ -107,6 +111,7 @@ async def test_feed_shows_the_units_that_moved(page):
     assert "back → main MUG 4" in await page.open("/")
 
 
+@pytest.mark.slow
 async def test_history_offers_no_undo_of_a_shortfall_entry(page):
     await page.client.receive({"MUG": 1})
     text = await page.open("/ui/history")
@@ -115,6 +120,7 @@ async def test_history_offers_no_undo_of_a_shortfall_entry(page):
     assert (text.count("Undo…"), text.count("Return…")) == (2, 1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("dated_by", ["booking", "event"])
 async def test_report_has_the_whole_sale(page, dated_by):
     await page.open(f"/ui/download?table=report&dated_by={dated_by}")
@@ -122,6 +128,7 @@ async def test_report_has_the_whole_sale(page, dated_by):
     assert abs(int(row["Sold"])) == 7
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("action", ["receive", "adjust"])
 async def test_booking_and_its_undo_say_how_the_shortfall_changed(page, action):
     text = await page.post(MUG, action=action, direction="add", quantity="8")
@@ -134,6 +141,7 @@ async def test_booking_and_its_undo_say_how_the_shortfall_changed(page, action):
     assert re.search(r'name="quantity\.\w+"[^>]* value="8"', page.html)
 
 
+@pytest.mark.slow
 async def test_short_sale_can_be_returned_and_undone(page):
     sale = f"/ui/booking?seq={SALE_SEQ}"
     assert "Booking front-1" in await page.open(sale)
@@ -144,6 +152,7 @@ async def test_short_sale_can_be_returned_and_undone(page):
     assert await page.mugs() == 2
 
 
+@pytest.mark.slow
 async def test_forms_remain_requests(page):
     text = await page.post(MUG, action="adjust", quantity="1")
     assert f"(1 needed, 0 available). Some of these goods are {WORDS}" in text
@@ -154,6 +163,7 @@ async def test_forms_remain_requests(page):
     assert "The unit can change only" in await page.open("/ui/edit-item?sku=MUG")
 
 
+@pytest.mark.slow
 async def test_stocktake_expects_a_negative_quantity(page):
     await page.client.put_item("BAG")
     await page.client.backorder({"BAG": 1}, reference="distinv-till:back:7")
@@ -184,6 +194,7 @@ async def test_change_of_a_shortfall_is_no_movement_for_a_queued_count(page):
     assert [entry.delta for entry in entries] == [2, -7]
 
 
+@pytest.mark.slow
 async def test_undone_count_that_changes_only_the_shortfall_is_not_called_unchanged(page):
     count = await page.client.set_on_hand("MUG", 0, force=True, reason="count")
     earlier = datetime.now(UTC) - timedelta(hours=1)
@@ -193,6 +204,7 @@ async def test_undone_count_that_changes_only_the_shortfall_is_not_called_unchan
     assert "stays as counted" not in text
 
 
+@pytest.mark.slow
 async def test_order_at_a_short_level_may_lack_its_goods(page):
     orders = "/ui/orders?location=main"
     await page.client.receive({"MUG": 8})

@@ -27,6 +27,7 @@ async def test_first_request_waits_for_the_stock(is_up, status):
             assert (await Caller(make_app(client, stock=stock))("GET", "/")).status == status
 
 
+@pytest.mark.slow
 async def test_page_waits_only_once_after_a_start_during_an_outage():
     async with MemoryCluster(1) as cluster:
         cluster.cut(*cluster.servers)

@@ -47,6 +47,7 @@ async def count(shop, how, quantity):
         await shop.client.apply_count(stocktake)
 
 
+@pytest.mark.slow
 async def test_page_reports_the_time_of_the_cluster_and_not_of_its_host(shop):
     await anyio.sleep(20)  # Only the cluster follows the virtual clock.
     before = await shop.client.receive({"MUG": 1})
@@ -55,6 +56,7 @@ async def test_page_reports_the_time_of_the_cluster_and_not_of_its_host(shop):
     assert before.at.timestamp() < made_at / 1000 < after.at.timestamp()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["sale", "delivery", "move", "write-off"])
 async def test_queued_booking_has_its_own_time(shop, kind):
     await shop.client.put_location("back")
@@ -64,6 +66,7 @@ async def test_queued_booking_has_its_own_time(shop, kind):
     assert round(entry.occurred_at.timestamp() * 1000) == made_at
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("how", ["set", "open", "applied"])
 @pytest.mark.parametrize(("counted", "ledger_rows"), [(4, 1000), (5, 1)])
 async def test_young_sale_is_postponed_after_a_count(shop, monkeypatch, how, counted, ledger_rows):
@@ -75,6 +78,7 @@ async def test_young_sale_is_postponed_after_a_count(shop, monkeypatch, how, cou
     assert await shop.client.resolve("k") is None
 
 
+@pytest.mark.slow
 async def test_sale_is_not_postponed_by_an_earlier_count_or_when_repeated(shop):
     await count(shop, "open", 5)
     made_at = await stamp(shop)
@@ -86,6 +90,7 @@ async def test_sale_is_not_postponed_by_an_earlier_count_or_when_repeated(shop):
     assert "Count them again" not in repeated.text
 
 
+@pytest.mark.slow
 async def test_count_that_slips_in_before_a_sale_is_reported(shop, monkeypatch):
     purchase = type(shop.client).purchase
 
@@ -97,6 +102,7 @@ async def test_count_that_slips_in_before_a_sale_is_reported(shop, monkeypatch):
     assert "Count them again" in (await book(shop, await stamp(shop))).text
 
 
+@pytest.mark.slow
 async def test_entry_without_a_usable_time_or_author_is_refused(shop):
     for made_at in "soon", "9" * 15:
         assert "Invalid form data" in (await book(shop, made_at)).text
@@ -104,6 +110,7 @@ async def test_entry_without_a_usable_time_or_author_is_refused(shop):
     assert await on_hand(shop) == 5
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("older_total", "newer_total", "counted"), [("", "", 2), ("", 4, 4), (3, 4, 4), (3, "", 1)]
 )
@@ -116,6 +123,7 @@ async def test_queued_scan_does_not_spoil_a_newer_line(shop, older_total, newer_
     assert (await shop.client.get_count(1)).lines[0].counted == counted
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_sold_out", [False, True])
 async def test_newer_total_of_0_stops_a_scan_only_if_goods_have_left(shop, is_sold_out):
     await shop.client.open_count()
@@ -127,6 +135,7 @@ async def test_newer_total_of_0_stops_a_scan_only_if_goods_have_left(shop, is_so
     assert (b"overlap-question" if is_sold_out else b"overlap-warning") in response.body
 
 
+@pytest.mark.slow
 async def test_movement_after_an_empty_page_stops_a_scan(shop, monkeypatch):
     ledger_page = reading.ledger_page
 
@@ -144,6 +153,7 @@ async def test_movement_after_an_empty_page_stops_a_scan(shop, monkeypatch):
     assert b"overlap-question" in (await shop.post(COUNT, code="MUG", made_at=made_at)).body
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("later_code", "status"), [("MUG", 400), ("FLOUR", 303)])
 async def test_queued_total_does_not_erase_later_scans_of_an_older_line(shop, later_code, status):
     await shop.client.open_count()
@@ -153,6 +163,7 @@ async def test_queued_total_does_not_erase_later_scans_of_an_older_line(shop, la
     assert (await shop.post(COUNT, code="MUG", total=3, made_at=made_at)).status == status
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_counted", [False, True])
 async def test_sale_whose_time_is_in_doubt_is_booked(shop, is_counted):
     earliest = await stamp(shop)
@@ -165,6 +176,7 @@ async def test_sale_whose_time_is_in_doubt_is_booked(shop, is_counted):
     assert ("this booking is uncertain" in screen.text) != is_counted  # A count may still arrive.
 
 
+@pytest.mark.slow
 async def test_old_entry_is_refused_only_if_it_may_have_been_booked(shop, monkeypatch):
     async def scan(key):
         return await shop.post(COUNT, code="MUG", made_at=made_at, key=key)
@@ -180,6 +192,7 @@ async def test_old_entry_is_refused_only_if_it_may_have_been_booked(shop, monkey
     assert "over a week old" in (await submit(shop, "/ui/scan", **sale, made_at=made_at)).text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fields", [{"code": "MUG", "total": 7}, {"action": "none"}])
 @pytest.mark.parametrize("reason", [queued_counts.TOTAL, None])
 async def test_entry_that_adds_nothing_leaves_a_newer_line_alone(shop, fields, reason):
@@ -191,6 +204,7 @@ async def test_entry_that_adds_nothing_leaves_a_newer_line_alone(shop, fields, r
     assert (await shop.client.get_count(1)).lines[0].variance == 0
 
 
+@pytest.mark.slow
 async def test_queued_total_does_not_read_the_sales_of_the_outage(shop, monkeypatch):
     await shop.client.open_count()
     for _ in range(2):
@@ -205,6 +219,7 @@ async def test_queued_total_does_not_read_the_sales_of_the_outage(shop, monkeypa
     assert decode.call_count == 2  # One for each scan.
 
 
+@pytest.mark.slow
 async def test_tab_of_release_0_4_gets_a_separate_form_for_none_found(shop):
     await shop.client.open_count()
     uncounted = f"{COUNT}&show=uncounted"
@@ -214,12 +229,14 @@ async def test_tab_of_release_0_4_gets_a_separate_form_for_none_found(shop):
     assert own_form not in await shop.text(uncounted)
 
 
+@pytest.mark.slow
 async def test_overtaken_scan_learns_that_its_stocktake_is_closed(shop):
     made_at = await stamp(shop)
     await count(shop, "applied", 4)
     assert b"stocktake is closed" in (await shop.post(COUNT, code="MUG", made_at=made_at)).body
 
 
+@pytest.mark.slow
 async def test_older_servers_take_a_queued_scan_only_if_nothing_moved(shop, monkeypatch):
     monkeypatch.setattr(Visit, "has_server_before", lambda *_: True)
     await shop.client.open_count()
@@ -229,6 +246,7 @@ async def test_older_servers_take_a_queued_scan_only_if_nothing_moved(shop, monk
     assert (await shop.post(COUNT, code="FLOUR", total=1, made_at=made_at)).status == 303
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "fields", [{"code": "MUG"}, {"code": "MUG", "total": 3}, {"action": "none"}]
 )
@@ -250,6 +268,7 @@ async def test_history_uses_both_of_its_dates(shop):
     assert "Blue mug" not in await shop.text(f"/ui/history?to={earlier}")
 
 
+@pytest.mark.slow
 async def test_return_form_shows_what_came_back_from_this_sale(shop, monkeypatch):
     async def form():
         return (await visit(shop, f"/ui/booking?seq={sale.seq}")).text

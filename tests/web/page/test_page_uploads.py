@@ -149,6 +149,7 @@ async def test_file_with_only_new_cancellations_can_be_booked_and_undone(browser
     assert "The stock will not change" in await browser.upload(content, "orders")
 
 
+@pytest.mark.slow
 async def test_rejected_requests_are_explained_in_german(app, monkeypatch):
     browser = Tab(app, accept_language="de")
     for path in "/ui/files", "/ui/scan":
@@ -157,6 +158,7 @@ async def test_rejected_requests_are_explained_in_german(app, monkeypatch):
     assert "zu langsam" in await browser.upload("sku,on_hand\nMUG,9\n")
 
 
+@pytest.mark.slow
 async def test_a_location_in_a_translated_answer_is_escaped_once(app, client):
     await client.put_location("R&D")
     browser = Tab(app, accept_language="de")
@@ -165,6 +167,7 @@ async def test_a_location_in_a_translated_answer_is_escaped_once(app, client):
     assert "&amp;" not in text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("language", "question", "answer", "update", "book"),
     [
@@ -184,6 +187,7 @@ async def test_questions_are_answered_on_the_page(
     assert await client.available("MUG") == 1250
 
 
+@pytest.mark.slow
 async def test_columns_can_be_reassigned_without_a_question(browser, client):
     assert "Remark Guessed from Ann" in await browser.upload(
         "Code,Qty,Remark\nMUG,2,from Ann\n", "items"
@@ -267,18 +271,21 @@ async def test_file_without_the_chosen_column_is_settled_by_one_choice(browser, 
     assert await client.available("MUG") == 120
 
 
+@pytest.mark.slow
 async def test_page_does_not_take_the_first_answer(browser):
     text = await browser.upload("sku,quantity,Damaged\nMUG,50,2\n", "receive")
     assert "What does the column “Damaged” mean?" in text
     assert "Book the file" not in text
 
 
+@pytest.mark.slow
 async def test_file_is_booked_even_if_its_layout_cannot_be_saved(browser, tmp_path):
     (tmp_path / "distinv").touch()
     await browser.upload("Code,Stock\nMUG,2\n")
     assert "Booked: 1 line. Undo The layout was not saved" in await browser.press("Book the file")
 
 
+@pytest.mark.slow
 async def test_line_with_only_a_location_is_asked_about(browser, client):
     await client.put_location("north")
     assert "names the location" in await browser.upload("Code,Stock\nnorth,\nMUG,2\n")
@@ -286,6 +293,7 @@ async def test_line_with_only_a_location_is_asked_about(browser, client):
     assert "Booked: 1 line." in await browser.press("Book the file")
 
 
+@pytest.mark.slow
 async def test_decimal_mark_is_not_reused_for_standard_headings(browser):
     await browser.upload('sku,on_hand\nMUG,"1,250"\n')
     await browser.press("Update the preview", **browser.choice("thousands"))
@@ -293,6 +301,7 @@ async def test_decimal_mark_is_not_reused_for_standard_headings(browser):
     assert "is the decimal mark?" in await browser.upload('sku,on_hand\nMUG,"2,000"\n')
 
 
+@pytest.mark.slow
 async def test_an_outdated_preview_cannot_be_booked(browser, client):
     await browser.upload("sku,quantity\nMUG,2\n", "receive")
     book = browser.button("Book the file")
@@ -334,6 +343,7 @@ async def test_an_interrupted_booking_continues_without_repeating(browser, clien
     assert await client.available("MUG") == 7
 
 
+@pytest.mark.slow
 async def test_counts_are_uploaded_into_an_open_stocktake(browser, client):
     count = await client.open_count()
     assert f"Counts for stocktake {count.id} (main)" in await browser.open("/ui/files")
@@ -342,6 +352,7 @@ async def test_counts_are_uploaded_into_an_open_stocktake(browser, client):
     assert (await client.get_count(count)).lines[0].counted == 4
 
 
+@pytest.mark.slow
 async def test_an_upload_belongs_to_one_browser_and_credential(app, browser):
     await browser.sign_in("ann", "read", "receive")
     assert "Delivery" in await browser.open("/ui/files")
@@ -358,6 +369,7 @@ async def test_an_upload_belongs_to_one_browser_and_credential(app, browser):
     assert "You may not upload files." in await browser.upload("sku\nA\n", "items")
 
 
+@pytest.mark.slow
 async def test_unusable_files_get_a_message_without_server_paths(browser, monkeypatch):
     assert "The file is empty." in await browser.upload("")
     assert "Choose a file." in await browser.upload("", name="")
@@ -403,6 +415,7 @@ def test_long_form_fields_are_rejected(part):
         FormParser(b"EDGE", io.BytesIO()).feed(multipart(b"", **part))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("language", "separator", "weight"), [("en", ",", "1.1250"), ("de", ";", "1,1250")]
 )
@@ -421,6 +434,7 @@ async def test_a_download_is_filtered_and_keeps_text_as_text(
     assert row[:4] == ['="00417"', '="=1+1;""x"","', "kg", weight]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("language", ["en", "de"])
 async def test_a_downloaded_stock_list_can_be_uploaded_again(browser, client, language):
     await client.put_item("00417", unit="kg", scale=3)
@@ -431,6 +445,7 @@ async def test_a_downloaded_stock_list_can_be_uploaded_again(browser, client, la
     assert "Lines to book 2 Total units: main 1.125 kg Total units: main 5 Book" in shown
 
 
+@pytest.mark.slow
 async def test_a_download_is_complete_or_fails(browser, monkeypatch):
     await browser.open("/ui/download?table=history")
     assert "Blue mug" in browser.text
@@ -440,6 +455,7 @@ async def test_a_download_is_complete_or_fails(browser, monkeypatch):
     assert "There is no such stocktake." in await browser.open("/ui/download?table=stocktake&id=9")
 
 
+@pytest.mark.slow
 async def test_page_offers_decimals_for_new_items(browser, client):
     text = await browser.upload("Code,Stock,Unit\nTEA,1.5,kg\n")
     assert "Should the new items allow decimals?" in text
@@ -448,6 +464,7 @@ async def test_page_offers_decimals_for_new_items(browser, client):
     assert await client.available("TEA") == 1_500
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "content",
     ["sku,quantity,Zorp\nMUG,{},4\nMUG,3,3\n", "sku,quantity\nMUG,3\nZorp goods,\nMUG,{}\n"],
