@@ -138,6 +138,8 @@ class ElectionTrace:
         match message:
             case ElectionMessage():
                 election = self._node.running_election()
+                if message.label != self._node.election_adapter.label:
+                    election = None  # A switch has replaced the plugin that wrote the message.
                 return describe_body(election, message.body, self._node.name_of, self._log_error)
             case NominateHint():
                 return "a nomination"

@@ -7,8 +7,10 @@ from itertools import count
 import pytest
 from support.server.virtual_cluster import MS, VirtualCluster
 
+from distinv.core.events import Send
 from distinv.election.bully import Bully
 from distinv.server import election_trace
+from distinv.wire.messages import ElectionMessage
 
 
 def after_failover(election: str = "bully", *, traced: bool = True) -> VirtualCluster:
@@ -87,3 +89,11 @@ def test_trace_falls_silent_in_a_long_outage(monkeypatch) -> None:
     cluster.run(10_000 * MS)
     assert sum(step.startswith("sends") for step in steps(cluster)) == 10
     assert sum(step.startswith("omitting") for step in steps(cluster)) == 1
+
+
+def test_plugin_is_not_asked_to_describe_a_message_of_its_predecessor() -> None:
+    node = after_failover("ring").leader.engine.node
+    lines = []
+    trace = election_trace.ElectionTrace(node, lines, {Send: lambda *_: None}, lambda: 1)
+    trace._on_send(Send(node.self_id, ElectionMessage("bully", b"\x07")), 0)
+    assert [line.text.partition(" to ")[0] for line in lines] == [r"sends b'\x07'"]
