@@ -322,3 +322,14 @@ def test_idle_store_expires_reservations_on_read() -> None:
         seq = store.seq
         now[0] += SECOND_US
         assert (store.available("A"), store.seq) == (1, seq)
+
+
+@pytest.mark.parametrize("commit", [False, True])
+def test_transfer_cannot_take_reserved_units(store: CheckedStore, commit: bool) -> None:
+    store.put_item("BAG")
+    store.put_location("van")
+    store.receive({"BAG": 3})
+    store.reserve({"BAG": 2}, commit=commit)
+    with pytest.raises(InsufficientStock):
+        store.transfer({"BAG": 2}, source="main", destination="van")
+    assert store.level("BAG").on_hand == 3
