@@ -1,4 +1,4 @@
-"""What `void`, `dismiss` and `book_anyway` mean for a receipt. Each returns its new progress."""
+"""The effects of `void`, `dismiss` and `book_anyway` on a receipt. Each returns its progress."""
 
 from __future__ import annotations
 

@@ -68,7 +68,7 @@ class Plan:
     steps: list[Step] = Factory(list)
     """Commands that the servers should accept now. Each outdates the others."""
     obstacles: dict[str, Wait] = Factory(dict)
-    """What each item waits for."""
+    """The reason why each item waits."""
     versions: list[int] = Factory(list)
     """The versions of the levels on which the steps depend."""
 

@@ -1,4 +1,4 @@
-"""What a cashier does with a receipt: voids, dismissals and entries from paper."""
+"""A cashier's decisions on a receipt: voids, dismissals and entries from paper."""
 
 from __future__ import annotations
 

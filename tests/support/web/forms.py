@@ -24,7 +24,7 @@ class Form:
     method: str
     address: str
     fields: dict[str, str] = field(default_factory=dict)
-    """What the browser sends if nothing is changed."""
+    """The values that the browser sends if nothing is changed."""
     times: list[str] = field(default_factory=list)
     """The names of the fields for a time."""
     choices: list[str] = field(default_factory=list)
