@@ -87,6 +87,7 @@ async def test_insecure_false_as_text_still_requires_a_key(make: Any) -> None:
             pass
 
 
+@pytest.mark.slow
 @pytest.mark.anyio
 async def test_confirmed_false_as_text_confirms_nothing() -> None:
     async with MemoryCluster(1) as cluster, cluster.client() as inventory:
@@ -263,6 +264,7 @@ def path_options(parser: argparse.ArgumentParser) -> Iterator[Any]:
             yield action
 
 
+@pytest.mark.slow
 def test_every_path_option_expands_tilde(home: Path) -> None:
     options = list(path_options(make_parser()))
     assert options

@@ -124,6 +124,7 @@ def test_claims_and_credentials_round_trip(name: str, may: list[str], locations:
     assert read_credential(write_credential(credential).encode(), "here") == credential
 
 
+@pytest.mark.slow
 @given(st.binary(max_size=60))
 def test_decode_claims_never_raises(data: bytes) -> None:
     found = decode_claims(data)

@@ -90,6 +90,7 @@ def test_reports_have_only_plain_strings(tmp_path):
     xmlrpc.client.dumps((report.notes, attrs.asdict(report.questions[0])))
 
 
+@pytest.mark.slow
 def test_errors_have_only_plain_strings(tmp_path):
     path = tmp_path / "stock.csv"
     path.write_text("this,that\nCUP,5\n")

@@ -68,6 +68,7 @@ def test_parse_time_rejects_forms_that_could_be_misread(end: str) -> None:
         make_claims("till", "read", expires=f"2999-10-25{end}")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("text", "problem"), [("2025-10-26 02:40", "twice"), ("2025-03-30 02:40", "does not exist")]
 )
@@ -216,6 +217,7 @@ def test_date_argument_includes_its_whole_local_day(zone, start, hours, use_zone
         assert file.read_text().endswith(",7\n")
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("shop")
 def test_ledger_of_a_file_warns_of_a_year(capsys) -> None:
     assert main(["ledger", "--file", "shop", "--since", "2025"]) == 0

@@ -298,6 +298,7 @@ def _tests_of(path: Path) -> frozenset[str]:
     return frozenset(node.name for node in ast.walk(tree) if isinstance(node, kinds))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("trap", TRAPS)
 def test_tests_listed_for_each_known_pitfall_exist(trap: str) -> None:
     for witness in TRAPS[trap]:

@@ -417,6 +417,7 @@ def test_servers_without_memos_serve_what_they_served_before(store, checkout, cl
         checkout.reserve(1, {"MUG": 4})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("length", [5, 200])
 def test_requests_of_an_order(store, checkout, clock, requests_of, length):
     basket = {f"S{number}": 1 for number in range(length)}

@@ -130,6 +130,7 @@ def test_every_builder_has_a_subcommand():
     assert missing == INDIRECT.keys(), "add a subcommand in cli/inventory/"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", COMMANDS)
 def test_every_option_reaches_an_argument(name):
     assert ignored_options(COMMANDS[name]) == LOCAL.get(name, []), "name the parameter in `dest`"

@@ -46,6 +46,7 @@ def _standard_terminal(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("DISTINV_CLUSTER", raising=False)
 
 
+@pytest.mark.slow
 def test_help_lists_each_command_once_under_a_heading(distinv: CommandLine) -> None:
     _, _, _, *groups, _ = distinv("--help").out.split("\n\n")
     assert 4 <= len(groups) <= 8

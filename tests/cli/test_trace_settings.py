@@ -47,6 +47,7 @@ def test_traces_respect_the_otel_variables(
     assert exported_names(monkeypatch, **variables) == names
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("variable", "value"), [("EXPORTER_OTLP_PROTOCOL", "grpc"), ("TRACES_EXPORTER", "zipkin")]
 )

@@ -127,6 +127,7 @@ def test_tables_sanitize_untrusted_names(name: str, shop: CommandLine, output: s
     shop("count", "discard", str(opened))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", NAMES)
 def test_shortfalls_sanitize_untrusted_names(name: str, shop: CommandLine, output: str) -> None:
     sku = f"short {name}"

@@ -353,6 +353,7 @@ async def test_commands_take_effect_in_call_order() -> None:
         assert order == [str(number) for number in range(20)]
 
 
+@pytest.mark.slow
 async def test_exception_in_client_block_propagates_unchanged() -> None:
     shop = GatedNetwork()
     async with shop.server():
@@ -387,6 +388,7 @@ async def test_client_remains_usable_after_cancelled_call() -> None:
         assert (await inventory.level("a")).on_hand == receipt.levels[0].on_hand
 
 
+@pytest.mark.slow
 async def test_cancelled_client_block_closes_the_transport() -> None:
     shop = GatedNetwork()
     async with shop.server():

@@ -45,6 +45,7 @@ def test_every_public_name_and_client_method_has_an_entry() -> None:
     assert not {*distinv.__all__, *methods} - entries(API).keys(), "see tools/reference/api.md.in"
 
 
+@pytest.mark.slow
 def test_method_without_a_topic_is_still_listed() -> None:
     section = python_api.other_methods(API.replace("### `ship`", ""))
     assert list(entries(section)) == ["ship"]
@@ -72,6 +73,7 @@ def test_docstring_is_converted_to_markdown() -> None:
     )
 
 
+@pytest.mark.slow
 def test_every_option_is_in_its_commands_entry_or_in_a_linked_set() -> None:
     documented = entries(CLI)
     for name, parser in command_line.subcommands(command_line.root_parser()).items():

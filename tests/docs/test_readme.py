@@ -67,6 +67,7 @@ def test_readme_without_two_commands_is_rejected(text: str) -> None:
         commands(text)
 
 
+@pytest.mark.slow
 def test_ci_reads_its_commands_from_the_readme() -> None:
     """`.ci/run` must run the README's commands, so it must not contain copies of them."""
     script = (ROOT / "noxfile.py").read_text("utf-8")

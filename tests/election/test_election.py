@@ -67,6 +67,7 @@ def test_new_leader_ends_the_election_on_all_servers(factory: ElectionFactory) -
     assert {each.whom for each in net.nominations} == {4}
 
 
+@pytest.mark.slow
 @each_election
 @pytest.mark.parametrize("loss", [0.0, 0.1, 0.3])
 def test_live_server_is_nominated_in_bounded_time(factory: ElectionFactory, loss: float) -> None:

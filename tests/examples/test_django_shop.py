@@ -169,20 +169,24 @@ def test_repeated_requests_pay_and_ship_once(store):
     assert store.level("VASE").on_hand == 0
 
 
+@pytest.mark.slow
 def test_cancelled_order_is_refunded_and_stays_cancelled(store):
     assert [pay(), post("cancel"), post("cancel")] == [200] * 3
     assert problems(store) == []
     assert [pay(), post("ship")] == [409, 409]
 
 
+@pytest.mark.slow
 def test_second_try_after_a_decline_has_its_own_reservation(store):
     assert [pay("declined"), post("ship"), pay(), pay(number=2)] == [402, 409, 200, 409]
 
 
+@pytest.mark.slow
 def test_second_try_is_refused_if_the_unit_was_sold_meanwhile(store):
     assert [pay("declined"), pay(number=2), pay()] == [402, 200, 409]
 
 
+@pytest.mark.slow
 def test_basket_can_change_until_it_is_paid(store):
     assert pay(basket={"MUG": 4}) == 409
     assert pay("declined", {"MUG": 3}) == 402
@@ -191,6 +195,7 @@ def test_basket_can_change_until_it_is_paid(store):
     assert Order.objects.get().basket == {"MUG": 2}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "basket", [7, "MUG", {}, {"EBOOK": -1}, {"MUG": -1}, {"MUG": "1"}, {"MUG": [1]}]
 )
@@ -242,6 +247,7 @@ def test_late_reserve_does_not_block_the_retry_that_it_overtakes(store):
         assert pay() == 200
 
 
+@pytest.mark.slow
 def test_late_reserve_of_a_paid_order_is_rejected(store):
     arrive = time_out(backend_of(store), "send", OutcomeUnknown)
     assert pay(basket={"MUG": 1}) == 200
@@ -313,6 +319,7 @@ def test_reconciler_ignores_other_sales_channels(store, reference):
     store.release(other)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("units", [1, 2])
 def test_order_is_not_refunded_once_a_parcel_has_left(store, units):
     pay(basket={"MUG": 2})
@@ -320,6 +327,7 @@ def test_order_is_not_refunded_once_a_parcel_has_left(store, units):
     assert [post("cancel"), post("ship")] == [409, 200]
 
 
+@pytest.mark.slow
 def test_order_whose_goods_were_released_by_hand_and_sold_can_only_be_cancelled(store):
     pay()
     store.release(next(store.iter_reservations()))
@@ -352,6 +360,7 @@ def test_retry_with_another_total_is_not_confirmed(store):
     assert Order.objects.get().cents == 500
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("action", ["ship", "cancel"])
 def test_payment_for_an_order_without_stock_survives_crashes(store, action):
     fail_after("charge", partial(pay, basket={"EBOOK": 1}))
@@ -392,6 +401,7 @@ def leave_page(url, outcome):
     assert checkout.reconcile()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("outcome", "available"), [("paid", 0), ("expired", 1)])
 def test_payment_page_keeps_the_goods_until_it_ends(store, outcome, available):
     page = open_page()
@@ -401,6 +411,7 @@ def test_payment_page_keeps_the_goods_until_it_ends(store, outcome, available):
     assert store.available("VASE") == available
 
 
+@pytest.mark.slow
 def test_old_payment_page_neither_pays_nor_closes_the_new_one(store):
     old = open_page()
     new = open_page()
@@ -410,12 +421,14 @@ def test_old_payment_page_neither_pays_nor_closes_the_new_one(store):
     assert (state(), open_page()) == ("paid", None)
 
 
+@pytest.mark.slow
 def test_cancellation_closes_the_payment_page(store):
     page = open_page()
     assert [post("cancel"), pay(number=2)] == [200, 200]
     leave_page(page, "paid")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("card", ["ok", "declined"])
 @pytest.mark.parametrize("step", ["reserve", "charge", "respond"])
 def test_cart_is_paid_once_after_a_failed_attempt(store, step, card):

@@ -61,6 +61,7 @@ def test_items_import_sets_all_fields(store: CheckedStore, write: Write) -> None
     assert (mug.unit, mug.discontinued) == ("each", True)
 
 
+@pytest.mark.slow
 def test_importing_receipts_and_adjustments_changes_stock_levels(
     shop: CheckedStore, write: Write
 ) -> None:
@@ -114,6 +115,7 @@ def test_every_line_of_a_rejected_order_is_reported(
 # --- exactly once ---------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("small_batches")
 def test_importing_the_same_file_again_changes_nothing(shop: CheckedStore, write: Write) -> None:
     path = write("sku,quantity\n" + "A,1\nB,1\nC,1\n" * 3)
@@ -273,6 +275,7 @@ def test_import_sends_nothing_if_a_line_exceeds_the_stock(shop: CheckedStore, wr
     assert on_hand(shop, "A", "B") == [8, 2]
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("small_batches")
 def test_import_stops_when_a_concurrent_sale_causes_a_shortage(write: Write) -> None:
     class Sold(CheckedStore):

@@ -129,6 +129,7 @@ def test_follower_does_not_crash_if_the_leader_rewrites_its_own_entries() -> Non
     node.check()
 
 
+@pytest.mark.slow
 def test_candidate_ignores_entries_that_it_did_not_request() -> None:
     """Regression: a candidate raised IndexError if it pulled one entry and received the next."""
     scenario = Scenario(FOLLOWER)
@@ -226,6 +227,7 @@ def test_server_remembers_a_limited_number_of_rejected_bootstrap_offers() -> Non
     )
 
 
+@pytest.mark.slow
 def test_pending_read_index_requests_are_bounded() -> None:
     scenario = Scenario(LEADER)
     for number in range(2_000):
@@ -246,6 +248,7 @@ def test_reads_that_wait_forever_are_dropped_when_their_client_is_gone() -> None
     assert not scenario.client_handler.reads.behind
 
 
+@pytest.mark.slow
 def test_datagram_with_many_snapshot_requests_gets_only_one_chunk() -> None:
     """Regression: each 13-byte request got a 64 kB response."""
     scenario = Scenario(LEADER)

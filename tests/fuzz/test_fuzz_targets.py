@@ -251,6 +251,7 @@ def test_datagrams_without_the_cluster_key_do_not_increase_memory_use() -> None:
     assert peak - before < 4 << 20
 
 
+@pytest.mark.slow
 def test_file_targets_enforce_cpu_and_memory_limits(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -261,6 +262,7 @@ def test_file_targets_enforce_cpu_and_memory_limits(
         bytes(2 * files.MEMORY_BYTES)
 
 
+@pytest.mark.slow
 def test_failure_report_includes_a_reproducer(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -358,6 +360,7 @@ def test_corpus_covers_every_operation_and_query() -> None:
     assert {type(ask.query) for ask in sample_queries()} == set(get_args(Query))
 
 
+@pytest.mark.slow
 def test_corpus_covers_the_cluster_life_cycle() -> None:
     corpus = captured(True)
     kinds = {type(decode_untrusted(body)).__name__ for body in corpus.messages}

@@ -64,6 +64,7 @@ def test_sum_of_counted_lines_cannot_overflow(shop: CheckedStore) -> None:
         shop.record_count(count, [Line("A", 2**63 - 1), Line("A", 1)])
 
 
+@pytest.mark.slow
 def test_small_command_that_affects_too_many_lines_is_rejected() -> None:
     """A small command can refer many times to a reservation with thousands of lines."""
     with CheckedStore(limits=Limits(lines_per_command=20)) as store:

@@ -336,6 +336,7 @@ async def test_cluster_refuses_a_limit_that_would_have_no_effect(name: str) -> N
         assert (limits[name], limits["counts_max"]) == (default, DEFAULTS.counts_max)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", LOWER_ONLY)
 async def test_store_opens_with_a_limit_that_acts_like_its_default(
     tmp_path: Path, name: str

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from distinv.api.calls import put_item, ship
 from distinv.entry import (
     Ballot,
@@ -60,6 +62,7 @@ def test_has_client_data_stays_true_after_a_restart(tmp_path: Path) -> None:
     again.close()
 
 
+@pytest.mark.slow
 def test_has_client_data_ignores_sessions_and_rejected_commands(tmp_path: Path) -> None:
     path = str(tmp_path / "store.sqlite3")
     machine = StateMachine(path)

@@ -63,6 +63,7 @@ def test_retry_raises_outcome_unknown_if_current_state_cannot_be_read(shop: Chec
         shop.open_count(idempotency_key="monday")
 
 
+@pytest.mark.slow
 def test_retried_hold_raises_if_the_reservation_is_already_closed(shop: CheckedStore) -> None:
     """The original reservation may have been released, expired or fulfilled in the meantime."""
     with pytest.raises(ZeroDivisionError), shop.hold({"A": 1}, idempotency_key="order-1"):

@@ -126,6 +126,7 @@ def next_number(net: Net) -> int:
 # --- one send for all receivers ---------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [3, 5, 7])
 def test_each_message_is_sent_once(count: int) -> None:
     net = Net(count)
@@ -212,6 +213,7 @@ def test_lost_retransmission_is_requested_again() -> None:
         net.check_complete()
 
 
+@pytest.mark.slow
 def test_more_gaps_than_fit_in_one_request_are_repaired() -> None:
     net = Net(3)
     net.settle()

@@ -284,6 +284,7 @@ def test_incomplete_declaration_is_rejected():
         d.require_all([Untouching, Shadowing], d.OPERATION_SINCE, "declare it")
 
 
+@pytest.mark.slow
 @every_command
 def test_documentation_lists_each_operation_correctly(name):
     """The table describes the oldest form of each command."""

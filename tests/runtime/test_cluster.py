@@ -263,6 +263,7 @@ async def test_leader_with_hanging_disk_steps_down(tmp_path: Path) -> None:
             assert len({reply.state_digest for reply in replies}) == 1
 
 
+@pytest.mark.slow
 @both_loops
 async def test_unreported_failure_is_raised_on_context_exit(tmp_path: Path) -> None:
     disks: list[FailingStorage] = []
@@ -369,6 +370,7 @@ class FloodingTransport(MemoryTransport):
         return [datagram for datagram in await super().receive() for _ in range(1_000)]
 
 
+@pytest.mark.slow
 async def test_datagram_flood_is_dropped_and_counted(tmp_path: Path) -> None:
     config = quick()
     config = evolve(config, limits=evolve(config.limits, inbox_datagrams=100))

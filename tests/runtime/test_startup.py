@@ -102,6 +102,7 @@ async def test_server_with_key_or_insecure_listens_on_all_interfaces(
         assert server.address[0] == "0.0.0.0"
 
 
+@pytest.mark.slow
 async def test_error_names_the_port_in_use(tmp_path: Path) -> None:
     async with on_loopback(tmp_path, bind="127.0.0.1:0") as first:
         port = first.address[1]
@@ -120,6 +121,7 @@ async def test_busy_default_port_falls_back_to_a_free_one(tmp_path: Path) -> Non
         assert first.address != second.address
 
 
+@pytest.mark.slow
 async def test_locked_directory_error_names_the_holder(tmp_path: Path) -> None:
     async with on_loopback(tmp_path):
         refusal = await startup_error(on_loopback(tmp_path))
@@ -202,6 +204,7 @@ async def test_lost_store_is_rebuilt_from_the_journal(tmp_path: Path) -> None:
     database.close()
 
 
+@pytest.mark.slow
 @about_files
 async def test_memory_storage_writes_no_files(tmp_path: Path) -> None:
     shop = FileCluster(tmp_path, expect=1, storage="memory")

@@ -91,6 +91,7 @@ def test_trace_falls_silent_in_a_long_outage(monkeypatch) -> None:
     assert sum(step.startswith("omitting") for step in steps(cluster)) == 1
 
 
+@pytest.mark.slow
 def test_plugin_is_not_asked_to_describe_a_message_of_its_predecessor() -> None:
     node = after_failover("ring").leader.engine.node
     lines = []

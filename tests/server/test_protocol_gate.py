@@ -67,6 +67,7 @@ def test_new_operation_is_accepted_after_the_first_leader_died() -> None:
     assert agreed(cluster) == NEWEST
 
 
+@pytest.mark.slow
 def test_new_operation_is_accepted_after_crash_before_first_election() -> None:
     cluster = VirtualCluster(3, late=3)
     cluster.servers = [Server(cluster, number, expect=3) for number in (1, 2, 3)]

@@ -86,6 +86,7 @@ def assert_same_log(found, truth):
     assert [entry for entry in found.entries if entry.index > known_from] == kept
 
 
+@pytest.mark.slow
 def test_every_single_bit_of_a_sector_is_corrected():
     sector, _ = encode_write(7, 6, bytes(16), b"records")
     for bit in range(8 * SECTOR_BYTES):

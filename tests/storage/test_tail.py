@@ -83,6 +83,7 @@ def test_read_tail_is_unaffected_by_a_flipped_bit_in_any_sector(journal: Journal
             path.write_bytes(data)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("filler", [b"\0", b"X"])
 @pytest.mark.parametrize("index", range(1, 12))
 def test_read_tail_reports_a_lost_sector_only_if_it_needs_the_entry(

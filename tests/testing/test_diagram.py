@@ -133,6 +133,7 @@ def test_diagram_marks_partitioned_and_paused_servers() -> None:
     ]
 
 
+@pytest.mark.slow
 def test_diagram_is_plain_svg_with_escaped_text(crash: Recording) -> None:
     title = "<script>alert(1)</script> & \x1b[31m"
     picture = draw(crash, title, None, failed=False)

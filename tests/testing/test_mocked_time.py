@@ -14,7 +14,7 @@ from distinv.transport.memory import MemoryNetwork
 
 THEN = datetime(2060, 1, 1, tzinfo=UTC)
 # freezegun reads every attribute of every module, including deprecated ones.
-pytestmark = pytest.mark.filterwarnings("ignore::DeprecationWarning")
+pytestmark = [pytest.mark.filterwarnings("ignore::DeprecationWarning"), pytest.mark.slow]
 mocks = pytest.mark.parametrize("mock", [freeze_time, partial(time_machine.travel, tick=False)])
 
 
@@ -23,7 +23,6 @@ async def use(cluster):
         return (await inventory.put_item("MUG")).sku
 
 
-@pytest.mark.slow
 @mocks
 def test_blocking_cluster_starts_at_the_mocked_date(mock):
     with mock(THEN), MemoryCluster().blocking_client() as inventory:
@@ -31,7 +30,6 @@ def test_blocking_cluster_starts_at_the_mocked_date(mock):
         assert inventory.receive({"MUG": 1}).at.date() == THEN.date()
 
 
-@pytest.mark.slow
 @mocks
 def test_blocking_fixture_survives_a_mock_that_starts_later(mock, distinv_inventory):
     distinv_inventory.put_item("MUG")
@@ -41,7 +39,6 @@ def test_blocking_fixture_survives_a_mock_that_starts_later(mock, distinv_invent
     assert distinv_inventory.available("MUG") == 2
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("backend", "error"), [("asyncio", Unavailable), ("trio", ConfigError)])
 @pytest.mark.parametrize(
     "make", [partial(sync.InventoryClient, "shop"), partial(sync.PartitionedClient, ["a", "b"])]
@@ -53,7 +50,6 @@ def test_blocking_client_without_servers_fails_under_freezegun(make, backend, er
         inventory.level("MUG", timeout=0.05)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("backend", ["asyncio", "trio"])
 @pytest.mark.parametrize("kind", [MemoryCluster, ServerProcesses])
 def test_cluster_raises_in_a_frozen_loop(kind, backend):
@@ -61,7 +57,6 @@ def test_cluster_raises_in_a_frozen_loop(kind, backend):
         anyio.run(lambda: use(kind(1)), backend=backend)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("backend", ["asyncio", "trio"])
 def test_open_client_raises_once_its_loop_is_frozen(backend):
     async def main():
@@ -73,7 +68,6 @@ def test_open_client_raises_once_its_loop_is_frozen(backend):
     anyio.run(main, backend=backend)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("options", [{"real_asyncio": True}, {"tick": True}, {}])
 def test_cluster_works_under_freezegun_if_the_loop_has_a_clock(options):
     backend, settings = ("asyncio", {}) if options else jumping_clock()

@@ -199,6 +199,7 @@ async def test_memory_cluster_timeout_names_the_awaited_condition(
         await cluster.__aenter__()
 
 
+@pytest.mark.slow
 async def test_memory_cluster_propagates_exceptions_unwrapped() -> None:
     cluster = MemoryCluster(2)
     with pytest.raises(ZeroDivisionError):

@@ -134,6 +134,7 @@ def test_torture_skips_membership_faults_with_two_servers(
     assert report["left_out"].keys() == {"leave", "disk_lost"}
 
 
+@pytest.mark.slow
 def test_missing_history_file_is_a_usage_error(
     capsys: pytest.CaptureFixture[str], tmp_path: Path
 ) -> None:

@@ -197,6 +197,7 @@ def test_receipts_from_paper_have_their_stated_times(shop):
             till.sell(3, {"MUG": 1}, occurred_at=wrong)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("restarts", [False, True])
 def test_void_return_makes_room_for_one_at_another_till(shop, till, restarts):
     sale = sell(till, 1, MUG=3)

@@ -74,6 +74,7 @@ def test_till_notices_a_restore_after_it_has_met_a_blank_cluster(shop, till, is_
     assert shop.on_hand() == 8
 
 
+@pytest.mark.slow
 def test_receipts_wait_for_a_person_if_the_till_cannot_recognize_the_history(shop, till):
     backup = shop.back_up()
     shop.stock(LAMP=1)
@@ -150,6 +151,7 @@ def test_till_prunes_only_receipts_that_were_booked_90_days_ago(shop, till):
         till.dismiss(1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_lost", [False, True])
 def test_journal_that_lacks_receipts_checks_every_number(shop, till, is_lost):
     till.sync()
@@ -276,6 +278,7 @@ def test_older_journal_finds_a_repeated_receipt_in_a_new_inventory(shop, till):
     assert (till.waiting(), shop.on_hand()) == ({}, 6)
 
 
+@pytest.mark.slow
 def test_new_till_needs_one_request_once_it_has_searched_90_days(shop, till, monkeypatch):
     monkeypatch.setattr("distinv.api.paging.PAGE_ROWS", 2)
     for _ in range(3):
@@ -288,6 +291,7 @@ def test_new_till_needs_one_request_once_it_has_searched_90_days(shop, till, mon
     assert till.connection.requests == before + 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("sells", [False, True])
 def test_sync_notices_a_restore_under_a_running_till(shop, till, monkeypatch, sells):
     backup = shop.back_up()

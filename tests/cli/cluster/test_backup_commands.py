@@ -109,6 +109,7 @@ def test_running_server_can_be_backed_up_but_not_recovered(
     assert server.running
 
 
+@pytest.mark.slow
 def test_backup_rejects_bad_paths(node: Stopped, distinv: CommandLine, tmp_path: Path) -> None:
     (tmp_path / "there").write_text("something else")
     data = ("--data", str(node.data_dir), "--json")
@@ -125,6 +126,7 @@ def test_backup_rejects_bad_paths(node: Stopped, distinv: CommandLine, tmp_path:
         )
 
 
+@pytest.mark.slow
 def test_restore_rejects_bad_files_and_directories(
     node: Stopped, distinv: CommandLine, tmp_path: Path
 ) -> None:

@@ -87,6 +87,7 @@ def test_listener_prefers_the_ipv4_address_of_a_process() -> None:
     assert [server.address for server in listener.servers] == [ADDRESS]
 
 
+@pytest.mark.slow
 def test_listener_memory_is_bounded_under_a_flood() -> None:
     listener = BeaconListener(lan(), None)
     for node in range(1, 200):

@@ -168,6 +168,7 @@ def test_revoke_and_undo(shop: CommandLine) -> None:
     )
 
 
+@pytest.mark.slow
 def test_whoami_and_key_commands_handle_a_cluster_without_a_key(
     shop: CommandLine, key: str
 ) -> None:

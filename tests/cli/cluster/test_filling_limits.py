@@ -174,6 +174,7 @@ async def test_serve_applies_the_option(quick_program: tuple[str, str]) -> None:
     assert found.limit_use == (("reservations_max", 0, 100_000), ("locations_max", 2, 7))
 
 
+@pytest.mark.slow
 def test_option_sets_every_limit_and_the_last_value_counts() -> None:
     names = [field.name for field in fields(Limits) if field.repr]
     words = [f"--limit={name}={value}" for value in (3, 7) for name in names]

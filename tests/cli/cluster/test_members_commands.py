@@ -138,6 +138,7 @@ def test_leader_is_identified_although_all_names_are_equal() -> None:
     assert leader_id(SimpleNamespace(leader="distinv", servers=servers)) == 2
 
 
+@pytest.mark.slow
 def test_hand_over_to_a_learner_is_rejected(cluster: Cluster) -> None:
     eventually_blocking(lambda: len(cluster.named("learner", votes=False)) == 1)
     (learner,) = cluster.named("learner", votes=False)
@@ -196,6 +197,7 @@ def test_last_server_cannot_leave_or_be_removed(
     assert ran.json["error"]["message"] == message
 
 
+@pytest.mark.slow
 def test_hand_over_fails_without_another_voter(shop: CommandLine) -> None:
     ran = shop("hand-over")
     assert ran.status == 2

@@ -66,6 +66,7 @@ def test_count_apply_releases_reservations_only_on_request(shop: CommandLine) ->
     assert [held, "released", "way-1"] == applied.out.splitlines()[-1].split()[:3]
 
 
+@pytest.mark.slow
 def test_count_apply_never_releases_committed_reservations(shop: CommandLine) -> None:
     stocked(shop, "firm-1")
     shop("commit", str(shop("reserve", "firm-1=8", "--json").json["id"]))
@@ -79,6 +80,7 @@ def test_count_apply_never_releases_committed_reservations(shop: CommandLine) ->
     assert "recount the items" in rejected.err
 
 
+@pytest.mark.slow
 def test_count_list_includes_discarded_stocktakes(shop: CommandLine) -> None:
     shop("locations", "put", "cellar")
     first, second = opened(shop, "--location", "cellar"), opened(shop)

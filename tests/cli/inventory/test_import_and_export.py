@@ -52,6 +52,7 @@ def test_import_format_defaults_to_the_file_extension(shop: CommandLine, write: 
     assert shop("import", file, "--kind", "receive", "--format", "csv").status == 2
 
 
+@pytest.mark.slow
 def test_import_dry_run_shows_what_would_change(shop: CommandLine, write: Write) -> None:
     stocked(shop, "imp-4")
     file = write("count.csv", "Code,Stock,Price", "imp-4,7,1.20", "imp-5,3,2.00", "imp-6,,0.10")
@@ -142,6 +143,7 @@ def test_partial_import_advises_resuming_with_the_same_file() -> None:
     assert "the unchanged file with --skip-errors" in summary_of(part)
 
 
+@pytest.mark.slow
 def test_export_writes_a_file_and_reports_its_seq_and_digest(
     shop: CommandLine, tmp_path: Path
 ) -> None:

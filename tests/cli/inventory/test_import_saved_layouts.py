@@ -56,6 +56,7 @@ def save_as_release_0_4(folder, kind, columns):
 # --- the dialog ---------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("change", ["", "location=north"])
 @pytest.mark.parametrize(
     "text", ["sku,quantity,Damaged\nMUG,50,2\nCUP,30,1\n", "sku,Qty,Menge\nMUG,50,2\nCUP,30,1\n"]
@@ -74,12 +75,14 @@ def test_title_of_a_delivery_is_asked_about_once(run, store):
     assert (run(text.format(2), "receive").status, mugs(store, "north")) == (0, 3)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["set", "receive"])
 def test_typed_location_overrules_the_title(run, store, kind):
     ran = run("Goods of north\nCode,Qty\nMUG,4\n", kind, "location=south", "y")
     assert (ran.status, mugs(store, "south")) == (0, 4)
 
 
+@pytest.mark.slow
 def test_dialog_waits_once_before_the_table_and_prints_only_changes(run, store):
     shown = run("Item code,Qty\nMUG,10\n", "adjust", "", "2=subtract", "y").out
     assert shown.splitlines()[1] == "TIME LIMIT"
@@ -117,6 +120,7 @@ def test_chosen_sheet_is_remembered_and_can_be_changed(run, store, book, heading
     assert mugs(store) == 157
 
 
+@pytest.mark.slow
 def test_chosen_sheet_is_remembered_after_an_unknown_column_is_added(run, store, book):
     run(book(Plan=50, Goods=1), "receive", "a2", "y")
     run(book(("Code", "Qty", "Zorp"), Plan=50, Goods=2), "receive")
@@ -150,6 +154,7 @@ def test_dialog_skips_invalid_lines_only_in_this_file(run, store, typed):
     assert (run("Item code,Stock\nMUG,7\nCUP,many\n", "set").status, mugs(store)) == (1, 50)
 
 
+@pytest.mark.slow
 def test_negative_stock_as_zero_is_saved_with_the_layout(run, store):
     assert run("Item code,Stock\nMUG,50\nCUP,-1\n", "set", "a1", "y").status == 0
     assert (run("Item code,Stock\nMUG,-3\n", "set").status, mugs(store)) == (0, 0)
@@ -192,6 +197,7 @@ def test_confirmed_role_of_an_unknown_heading_outlasts_a_new_column(run, store):
     assert (run("Code,Qty\nMUG,10\n", "receive --map Rikki=").status, mugs(store)) == (0, 127)
 
 
+@pytest.mark.slow
 def test_layout_without_corrections_does_not_stop_similar_files(run, store):
     run("Code,Qty\nMUG,10\n", "receive", "y")
     assert run("Code,Qty,Warehouse,Farbton\nMUG,3,north,blau\n", "receive").status == 0
@@ -219,6 +225,7 @@ def test_remembered_guesses_do_not_bind_later_files(run, store, tmp_path, is_fro
     assert (mugs(store), mugs(store, "north")) == (115, 3)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_from_0_4", [False, True])
 def test_remembered_decisions_outlast_new_guesses(run, store, tmp_path, is_from_0_4):
     if is_from_0_4:
@@ -229,18 +236,21 @@ def test_remembered_decisions_outlast_new_guesses(run, store, tmp_path, is_from_
     assert (run("Code,Menge\nMUG,5\n", "adjust --remember acme").status, mugs(store)) == (2, 95)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("options", "typed"), [("--dry-run", ()), ("--map Code=sku", ("y",))])
 def test_remembered_layout_that_was_confirmed_misses_its_column(run, store, options, typed):
     run("Code,Stock,Warehouse\nMUG,1,north\n", f"set --remember acme {options}", *typed)
     assert (run("Code,Stock\nMUG,5\n", "set --remember acme").status, mugs(store)) == (2, 100)
 
 
+@pytest.mark.slow
 def test_remembered_job_stops_if_a_guessed_column_is_renamed(run, store):
     run("Teil,Qty,Warehouse\nMUG,1,north\n", "receive --remember acme --map Teil=sku")
     ran = run("Teil,Qty,Paikka\nMUG,5,N1\n", "receive --remember acme")
     assert (ran.status, mugs(store)) == (2, 100)
 
 
+@pytest.mark.slow
 def test_other_kind_does_not_change_the_roles_of_a_remembered_layout(run, store):
     run("Teil,Qty\nCUP,1\n", "receive --remember acme --map Teil=sku")
     run("Teil,Qty\nCUP,1\n", "adjust --remember acme --map Qty=quantity@north")
@@ -359,12 +369,14 @@ def test_doubt_is_a_choice_until_it_is_confirmed(run, store, text, options):
     assert (run(text.format(7), f"{options} --json").json["doubts"], mugs(store)) == ([], 118)
 
 
+@pytest.mark.slow
 def test_doubt_comes_up_under_confirmed_headings_and_its_answer_is_saved(run, store):
     run("sku,quantity,Zorp\nMUG,1,1\nCUP,3,3\n", "receive", "y")
     assert (run(SECOND_QUANTITY.format(5), "receive", "a1", "y").status, mugs(store)) == (0, 105)
     assert (run(SECOND_QUANTITY.format(6), "receive").status, mugs(store)) == (0, 109)
 
 
+@pytest.mark.slow
 def test_unattended_import_prints_a_doubt_with_its_answers_every_time(run, store):
     options = "receive --remember acme --map sku=sku"
     (doubt,) = run(SECOND_QUANTITY.format(5), f"{options} --dry-run --json").json["doubts"]
@@ -398,12 +410,14 @@ def test_run_that_books_confirms_no_new_column(run, old, new, answer):
     assert (ran.status, "warning" in ran.err) == (0, False)
 
 
+@pytest.mark.slow
 def test_unused_date_under_confirmed_headings_warns_without_a_prompt(run):
     run("SKU,Qty,Date\nMUG,1,\n", "receive", "y")
     ran = run("SKU,Qty,Date\nMUG,2,2020-03-04\n", "receive", "q")
     assert (ran.status, "--when Date=ignore" in ran.err) == (0, True)
 
 
+@pytest.mark.slow
 def test_dry_run_with_remember_confirms_first_and_later_doubts(run):
     options = "receive --remember acme --json"
     for text in SUBHEADING, SECOND_QUANTITY:

@@ -49,6 +49,7 @@ def test_late_movement_is_reported_as_already_counted(shop: CommandLine) -> None
     assert "2020-01-31 08:00:00" in shop("ledger", "--sku", "late-1").out
 
 
+@pytest.mark.slow
 def test_movement_after_a_backdated_count_changes_the_stock(shop: CommandLine) -> None:
     stocked(shop, "dated-1")
     shop("count", "apply", recorded(shop, "dated-1=8", *EARLIER))

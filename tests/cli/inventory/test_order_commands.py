@@ -47,6 +47,7 @@ def test_order_is_amended_shipped_in_part_and_cancelled(shop: CommandLine) -> No
     assert shop("available", "life-1").out == "11\n"
 
 
+@pytest.mark.slow
 def test_replayed_fulfill_ships_only_once(shop: CommandLine) -> None:
     stocked(shop, "once-1")
     order = created(shop, "reserve", "once-1=5")
@@ -69,6 +70,7 @@ def test_rejected_amend_gives_advice(shop: CommandLine) -> None:
     assert "Use `distinv release` to cancel" in shop("amend", order, "edit-1=0").err
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", ["fulfill", "release"])
 def test_excess_quantity_error_names_every_line(shop: CommandLine, command: str) -> None:
     stocked(shop, f"over-{command}")
@@ -192,6 +194,7 @@ def test_names_may_contain_the_separators() -> None:
     assert names('"Berlin, Mitte", hamburg') == ["Berlin, Mitte", "hamburg"]
 
 
+@pytest.mark.slow
 def test_reservations_explains_an_open_claim_of_a_till(shop):
     words = "sold, but not in the books"
     shop("items", "put", "claimed-1")

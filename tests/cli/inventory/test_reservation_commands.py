@@ -41,6 +41,7 @@ def test_reservation_is_extended_committed_and_fulfilled(shop: CommandLine) -> N
     assert (sale["kind"], sale["delta"]) == ("fulfill", -4)
 
 
+@pytest.mark.slow
 def test_reservation_table_has_a_row_per_sku(shop: CommandLine) -> None:
     stocked(shop, "row-1")
     stocked(shop, "row-2")
@@ -54,6 +55,7 @@ def test_reservation_table_has_a_row_per_sku(shop: CommandLine) -> None:
     assert all({"order-2", "till-7"} < set(row) for row in rows)
 
 
+@pytest.mark.slow
 def test_replayed_reserve_shows_the_current_state(shop: CommandLine) -> None:
     stocked(shop, "key-1")
     number = reserved(shop, "key-1=2", "--idempotency-key", "cart-key-1")
@@ -65,6 +67,7 @@ def test_replayed_reserve_shows_the_current_state(shop: CommandLine) -> None:
     assert row.split()[:2] == [number, "released"]
 
 
+@pytest.mark.slow
 def test_release_makes_units_available_again(shop: CommandLine) -> None:
     stocked(shop, "rel-1")
     number = reserved(shop, "rel-1=10")
@@ -81,6 +84,7 @@ def test_release_makes_units_available_again(shop: CommandLine) -> None:
     )
 
 
+@pytest.mark.slow
 def test_expired_reservation_error_gives_advice(shop: CommandLine) -> None:
     stocked(shop, "exp-1")
     number = reserved(shop, "exp-1=10", "--ttl", "0.000001")
@@ -141,6 +145,7 @@ def test_duration_accepts_unit_suffixes(text: str, seconds: float) -> None:
     assert duration(text) == seconds
 
 
+@pytest.mark.slow
 def test_reserve_warns_if_it_replays_a_released_reservation(shop: CommandLine) -> None:
     stocked(shop, "ended-1")
     order = "ended-1=1", "--idempotency-key", "ended-1"

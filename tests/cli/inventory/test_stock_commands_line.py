@@ -80,6 +80,7 @@ def test_stock_movements_show_up_in_levels(shop: CommandLine) -> None:
     assert len(local) == 2
 
 
+@pytest.mark.slow
 def test_rejected_ship_lists_every_shortage(shop: CommandLine) -> None:
     stocked(shop, "r-1", 1)
     stocked(shop, "r-2", 2)
@@ -118,6 +119,7 @@ def test_idempotency_key_takes_effect_once(shop: CommandLine) -> None:
     assert unknown.json["error"]["code"] == "outcome_unknown"
 
 
+@pytest.mark.slow
 def test_reverse_undoes_a_command_only_once(shop: CommandLine) -> None:
     stocked(shop, "b-1")
     seq = str(shop("ship", "b-1=4", "--json").json["seq"])

@@ -88,6 +88,7 @@ def test_watch_prints_a_row_per_changed_level(shop: CommandLine) -> None:
     ]
 
 
+@pytest.mark.slow
 def test_watch_widens_columns_as_needed(shop: CommandLine) -> None:
     begin = now(shop)
     stocked(shop, "a-sku-that-is-longer-than-most")

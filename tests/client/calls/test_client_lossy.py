@@ -119,6 +119,7 @@ class Chaos:
         assert not self.world.completions.keys() - self.calls.keys()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", sweep(range(30), default=5))
 def test_commands_apply_exactly_once_and_in_order(seed: int) -> None:
     chaos = Chaos(seed)
@@ -134,6 +135,7 @@ def test_exactly_once_and_in_order_when_sessions_expire(seed: int) -> None:
     chaos.check()
 
 
+@pytest.mark.slow
 def test_same_seed_gives_same_run() -> None:
     def trace() -> tuple[int, int, list[bytes]]:
         chaos = Chaos(7)
@@ -143,6 +145,7 @@ def test_same_seed_gives_same_run() -> None:
     assert trace() == trace()
 
 
+@pytest.mark.slow
 def test_large_command_succeeds_despite_packet_loss() -> None:
     world = World(loss=0.2, seed=3)
     big = bytes(range(256)) * 1_200

@@ -168,6 +168,7 @@ def report_progress(world: World, server: FakeServer, call: int, seconds: int) -
             server.send(client, QueryFailed(call, IN_PROGRESS, "", 0, None))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("may_extend", [True, False])
 def test_read_in_progress_stays_on_its_server_and_outlasts_only_a_default_timeout(
     may_extend: bool,

@@ -116,6 +116,7 @@ def test_calls_that_queue_behind_responses_are_sent_once(reads: int, size: bytes
     assert (world.count(Query), world.count(Request)) == (reads + 1, 1)
 
 
+@pytest.mark.slow
 def test_arriving_response_extends_only_a_default_timeout() -> None:
     world = SlowWorld()
     succeed(world, world.client.query(b"200000", world.now, world.now + SECOND, may_extend=True))
@@ -142,6 +143,7 @@ def test_read_on_a_long_path_outlasts_a_stall_but_not_a_dead_server() -> None:
     assert 2 * SECOND < time_to_leave(world) < 3 * SECOND
 
 
+@pytest.mark.slow
 def test_large_responses_on_a_fast_line_do_not_hide_a_stuck_sale() -> None:
     world = World(3)
     connect(world)

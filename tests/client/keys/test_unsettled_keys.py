@@ -217,6 +217,7 @@ async def test_concurrent_calls_with_one_key_all_get_the_rejection() -> None:
                 group.start_soon(rejected, client)
 
 
+@pytest.mark.slow
 async def test_outcome_is_unknown_while_another_client_is_sending_the_same_key() -> None:
     async with stocked() as (cluster, till), cluster.client() as other:
         delay = Delay(till)
@@ -266,6 +267,7 @@ async def test_resolving_a_generated_key_raises_outcome_unknown_in_an_outage() -
         assert not attempts._TABLE.keys
 
 
+@pytest.mark.slow
 async def test_outcome_is_unknown_if_a_retry_cannot_fetch_the_reservation(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -280,6 +282,7 @@ async def test_outcome_is_unknown_if_a_retry_cannot_fetch_the_reservation(
         assert isinstance(await failure(cluster), OutcomeUnknown)
 
 
+@pytest.mark.slow
 async def test_outcome_stays_unknown_if_a_retry_fails_with_overloaded(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -42,6 +42,7 @@ def test_imported_movement_is_late_only_if_it_has_occurred_at(shop: InventorySto
     assert "must be a date and time" in report.errors[0].message
 
 
+@pytest.mark.slow
 def test_superseded_line_can_be_counted_again_by_an_import(shop: InventoryStore) -> None:
     count = shop.open_count()
     shop.record_count(count, {"A": 1, "B": 1})
@@ -73,6 +74,7 @@ def test_item_import_keeps_barcodes(shop: InventoryStore) -> None:
     assert [item.name for item in shop.find_items("4006381333931")] == ["Mug"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("dry_run", [True, False])
 def test_waiting_units_hinder_only_imported_orders(shop: InventoryStore, dry_run: bool) -> None:
     shop.backorder({"A": 8, "B": 9})

@@ -79,6 +79,7 @@ def test_counts_with_a_long_history_are_sent_in_parts_and_once(
         assert shop.stock(SKUS) == [20] * 8
 
 
+@pytest.mark.slow
 def test_count_import_with_many_times_is_split_between_items(tmp_path):
     with CountingShop(tmp_path, Limits(lines_per_command=16)) as shop:
         skus = [f"S{number}" for number in range(16)]
@@ -136,6 +137,7 @@ def test_undo_reports_a_count_that_hides_more_sales_than_the_stock(shop):
     assert shop.stock("AB") == [20, 30]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("restock", [True, False])
 @pytest.mark.parametrize("units", [2, 5])
 def test_import_books_a_return_after_a_mistaken_one_was_reversed(shop, units, restock):

@@ -117,6 +117,7 @@ def test_import_id_may_look_like_a_mark(shop: OrderImportStore) -> None:
     assert shop.sold() == [0, 0, 0]
 
 
+@pytest.mark.slow
 def test_marks_keep_their_released_format(shop: OrderImportStore) -> None:
     options = {"import_id": "x", "changed_orders": "update"}
     for rows in ("1,A,2,,1.3.26,gift", "1,A,3,paid,1.3.26,", "1,A,1,,, 2,A,1,void,,"):
@@ -179,6 +180,7 @@ def test_undo_keeps_receipts_whose_keys_extend_the_id(
     assert any(str(receipt.seq) in note and "not undone" in note for note in notes)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("first_note", ["", "pallet"])
 def test_undo_takes_a_last_batch_whose_rows_have_notes(
     shop: OrderImportStore, first_note: str

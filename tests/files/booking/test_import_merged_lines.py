@@ -22,6 +22,7 @@ def store() -> Iterator[InventoryStore]:
         yield store
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "lots",
     [

@@ -15,6 +15,7 @@ def store():
         yield store
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("text", "expected"),
     [

@@ -39,6 +39,7 @@ class Link:
         return self._query(prepared)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("round_trip_ms", "batch_ms", "expected"), [(1, 30, 1), (50, 200, 1), (50, 90, 2), (100, 30, 4)]
 )

@@ -24,6 +24,7 @@ def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
         yield TextImporter(store, tmp_path / "file.csv", on_error="skip")
 
 
+@pytest.mark.slow
 def test_batch_numbers_stay_the_same_when_a_rejected_row_is_retried(shop: TextImporter) -> None:
     text = "reference,sku,quantity\n1,FLOUR,1.5\n2,A,1\n3,B,4\n"
     shop.run(text, "orders")
@@ -33,6 +34,7 @@ def test_batch_numbers_stay_the_same_when_a_rejected_row_is_retried(shop: TextIm
     assert shop.on_hand("A", "B", "FLOUR") == [9, 6, 3_500]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [{"in_units": True}, {"decimal": "."}])
 def test_rerun_with_other_options_keeps_batch_boundaries(shop: TextImporter, options: Any) -> None:
     shop.store.put_item("FLOUR", unit="kg", scale=3)
@@ -80,6 +82,7 @@ def test_rerun_skips_lines_imported_from_the_rejected_lines_file(
         assert "skipped in an earlier run" in report.errors[0].message
 
 
+@pytest.mark.slow
 def test_rerun_does_not_reject_an_order_already_applied(shop: TextImporter) -> None:
     """The first order was rejected for lack of stock, so its key cannot reveal the earlier run."""
     text = "reference,sku,quantity\n1,A,100\n2,B,10\n"
@@ -90,6 +93,7 @@ def test_rerun_does_not_reject_an_order_already_applied(shop: TextImporter) -> N
     assert shop.on_hand("A", "B") == [10, 0]
 
 
+@pytest.mark.slow
 def test_rerun_does_not_repeat_orders_imported_by_an_older_release(shop: TextImporter) -> None:
     for number, (reference, sku) in enumerate(zip("121", "ABA", strict=True), 1):
         shop.store.ship({sku: 1}, reference=reference, idempotency_key=f"day:{number}")
@@ -101,6 +105,7 @@ def test_rerun_does_not_repeat_orders_imported_by_an_older_release(shop: TextImp
 # --- the file of rejected lines ---------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_rejected_lines_file_includes_inherited_values(shop: TextImporter) -> None:
     rest = shop.folder / "rest.csv"
     shop.run("reference,sku,quantity\n1,nope,1\n2,A,1\n,nope,1\n", "orders", refused_to=rest)

@@ -174,6 +174,7 @@ def test_undo_can_leave_the_first_part_of_an_import_booked(
     assert stock(shop) == [15, 15, 15]
 
 
+@pytest.mark.slow
 def test_undo_outruns_a_till_that_keeps_selling(shop: InventoryStore, load: Load) -> None:
     wrong = load("set", "sku,on_hand A,1000")
     shop.ship({"A": 100})
@@ -197,6 +198,7 @@ def test_interrupted_undo_resumes_after_its_keys_have_expired(
     assert shop.undo_import(wrong).changes == (Line("C", -5, "main"),)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("sold", [0, 12])
 def test_concurrent_undos_take_back_once(shop: InventoryStore, load: Load, sold: int) -> None:
     wrong = load("receive", DELIVERY)
@@ -280,6 +282,7 @@ def test_returned_units_are_not_taken_back_again(shop: InventoryStore, load: Loa
     assert (report.changes, report.remaining) == ((Line("A", 2, "main"),), ())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("rows", ["A,8 B,1 A,-5", "A,-5 B,1 A,8"])
 def test_level_in_several_batches_is_undone_by_its_net_change(
     shop: InventoryStore, load: Load, rows: str
@@ -304,6 +307,7 @@ def test_backorders_do_not_hinder_an_undo(shop: InventoryStore, load: Load) -> N
     assert stock(shop) == [10, 10, 10]
 
 
+@pytest.mark.slow
 def test_reversed_undo_can_be_repeated(shop: InventoryStore, load: Load) -> None:
     wrong = load("receive", DELIVERY)
     shop.reverse(shop.undo_import(wrong).seq)
@@ -325,6 +329,7 @@ def test_only_the_latest_import_of_an_id_is_undone(
         assert stock(shop) == [15, 15, 15]
 
 
+@pytest.mark.slow
 def test_level_that_was_set_or_counted_since_keeps_its_stock(
     shop: InventoryStore, load: Load
 ) -> None:
@@ -346,6 +351,7 @@ def test_level_that_was_set_or_counted_since_keeps_its_stock(
     assert stock(shop) == [10, 10, 10]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("ending", ["apply_count", "discard_count"])
 def test_undo_during_a_stocktake_removes_the_units_once(
     shop: InventoryStore, load: Load, ending: str

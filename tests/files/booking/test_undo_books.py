@@ -101,6 +101,7 @@ def test_undo_import_reverses_returns_with_little_stock(shop):
     assert books(shop, sku="A") == {("A", "main", "received"): 32, ("A", "main", "sold"): -30}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("error", [KeyboardInterrupt, PermissionDenied])
 @pytest.mark.parametrize("sent_before", [1, 2])
 def test_undo_import_resumes_between_a_sale_and_its_return(shop, error, sent_before):
@@ -139,6 +140,7 @@ def test_undo_import_of_a_sale_and_its_return_leaves_the_counted_stock(shop, hou
     assert shop.stock() == [20]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("hour", "left"), [(9, []), (11, [3])])
 def test_undo_import_reports_opposite_rows_that_a_count_separates(shop, hour, left):
     shop.count(30, occurred_at=at(10))
@@ -233,6 +235,7 @@ def test_undo_import_after_a_count_corrects_only_the_books(shop, answer, stock):
         assert books_by_reference(shop, "XY") == once
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("time", ["", at(9).isoformat()])
 def test_order_that_was_undone_after_a_count_is_not_sold_twice(shop, time):
     rows = f"{PLAIN},occurred_at", f"1,A,5,{time}"

@@ -94,6 +94,7 @@ def test_no_answer_books_a_partly_archived_order(
     assert counts(shop.load(STATUS, row, **question.answers[0].options)) == (0, 0, 1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("row", ["1,A,2,returned", "1,A,0,cancelled", "1-R,A,-1,"])
 def test_return_of_an_archived_order_is_asked_about(shop: OrderImportStore, row: str) -> None:
     shop.load(PLAIN, "1,A,2")
@@ -109,6 +110,7 @@ def test_update_is_refused_while_other_goods_are_reserved(shop: OrderImportStore
     )
 
 
+@pytest.mark.slow
 def test_receipt_of_another_day_is_no_repetition(shop: OrderImportStore) -> None:
     headings = "Receipt,Date,SKU,Qty"
     shop.load(headings, "1,2026-02-03,A,1")
@@ -189,6 +191,7 @@ def test_order_after_an_archive_can_be_taken_back(
         assert shop.sold()[:2] == [sold, 0]
 
 
+@pytest.mark.slow
 def test_answer_new_does_not_drop_a_returned_order(shop: OrderImportStore) -> None:
     shop.load(PLAIN, "1,A,2")
     archive(shop)
@@ -208,6 +211,7 @@ def test_orders_of_one_command_can_be_cancelled_in_turn(shop: OrderImportStore) 
         assert (shop.load(STATUS, row).errors, shop.sold()[0]) == ((), sold)
 
 
+@pytest.mark.slow
 def test_return_that_is_undone_after_its_sale_is_not_sold_again(shop: OrderImportStore) -> None:
     for report in [shop.load(PLAIN, "1,A,3"), shop.load(PLAIN, "1,A,-1")]:
         shop.undo_import(report.import_id)
@@ -229,12 +233,14 @@ def test_parcel_is_not_taken_for_a_repeated_sale(shop: OrderImportStore) -> None
     assert shop.sold()[0] == 1
 
 
+@pytest.mark.slow
 def test_total_of_a_reinstated_order_includes_a_separate_return(shop: OrderImportStore) -> None:
     for row in ("1,A,3,paid,", "1-R,A,-1,,", "1,A,3,cancelled,1", "1,A,3,paid,1"):
         counts(shop.load(f"{STATUS},returned_quantity", row, changed_orders="update"))
     assert shop.sold()[0] == 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("heading", "asked"), [("Päivä", 1), ("Sold on", 1), ("Exported", 0)])
 def test_day_of_a_receipt_is_found_under_any_heading(
     shop: OrderImportStore, heading: str, asked: int
@@ -245,6 +251,7 @@ def test_day_of_a_receipt_is_found_under_any_heading(
         assert len(shop.load(headings, "1,2.3.2026,A,1", layout=given).questions) == asked
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("rows", ["1,A,0,cancelled", "1,A,1,paid", "1,A,2,paid 1,B,4,cancelled"])
 @pytest.mark.parametrize("key", [None, "order-1:2"])
 def test_parcel_that_may_be_archived_is_asked_about(

@@ -114,6 +114,7 @@ def test_negative_line_with_only_one_reading_needs_no_answer(
         assert shop.sold()[0] == sold
 
 
+@pytest.mark.slow
 def test_booked_return_that_has_been_cancelled_since_is_asked_about(shop: OrderImportStore) -> None:
     shop.load(STATUS, "1,A,3,sale 1-R,A,1,return")
     headings, rows = f"{STATUS},cancelled", "1-R,A,1,return,yes 2-R,A,1,return,yes"
@@ -179,6 +180,7 @@ def test_cancelled_line_that_is_answered_as_a_return_ignores_a_returned_0(
     assert (shop.load(headings, rows, **subtract.options).errors, shop.sold()[0]) == ((), 0)
 
 
+@pytest.mark.slow
 def test_returned_units_do_not_hide_a_changed_quantity(shop: OrderImportStore) -> None:
     shop.load(PLAIN, "1,A,5 1,A,-2")
     assert counts(shop.load(PLAIN, "1,A,3")) == (0, 1, 0)

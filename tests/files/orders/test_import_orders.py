@@ -88,6 +88,7 @@ def test_answer_applies_only_to_the_column_in_question(shop: OrderImportStore) -
     assert (question.subject, shop.sold()) == ("Payment: pending", [1, 0, 0])
 
 
+@pytest.mark.slow
 def test_own_word_for_a_returned_order_adds_no_stock(shop: OrderImportStore) -> None:
     shop.load(PLAIN, "1,A,2 4,C,3")
     rows = "1,A,2,RTO 2,B,1,RTO 3,B,4,delivered 4-R,C,1,RTO"
@@ -255,6 +256,7 @@ def test_report_notes_an_order_that_is_not_sold_again(shop: OrderImportStore) ->
         assert any("not sold again" in note for note in notes) == (status == "shipped")
 
 
+@pytest.mark.slow
 def test_update_can_replace_all_lines(shop: OrderImportStore) -> None:
     shop.load(PLAIN, "1,A,3")
     shop.load(PLAIN, "1,B,2", changed_orders="update")
@@ -268,6 +270,7 @@ def test_same_lines_at_another_time_are_asked_about(shop: OrderImportStore) -> N
     assert "another time" in report.questions[0].text
 
 
+@pytest.mark.slow
 def test_order_that_may_be_archived_is_asked_about(shop: OrderImportStore) -> None:
     shop.load(PLAIN, "1,A,2")
     shop.now.now_us += WEEKS_US

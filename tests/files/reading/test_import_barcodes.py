@@ -278,6 +278,7 @@ def test_scans_of_one_item_are_added_up(store: InventoryStore, run: Import, kind
     assert any("read as barcodes" in note for note in report.notes)
 
 
+@pytest.mark.slow
 def test_barcode_stands_for_its_item_in_every_kind(store: InventoryStore, run: Import) -> None:
     run(f"EAN;Menge\n0{UPC};2,5\n{MUG};4", "receive")
     run(f"reference,sku,quantity\n1,{BOX},1", "orders")

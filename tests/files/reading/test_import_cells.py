@@ -147,6 +147,7 @@ HARMLESS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("data", HARMLESS.values(), ids=HARMLESS)
 def test_cell_that_cannot_change_the_result_is_ignored(tmp_path: Path, data: bytes | str) -> None:
     assert imported(tmp_path, data)[0] == {"MUG@main": 5}
@@ -211,6 +212,7 @@ DOCUMENTS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("indent", [None, 0, 2])
 @pytest.mark.parametrize("document", DOCUMENTS.values(), ids=DOCUMENTS)
 def test_json_list_is_found(
@@ -232,6 +234,7 @@ def test_location_beside_the_json_list_applies_to_its_rows(tmp_path: Path) -> No
     assert imported(tmp_path, data)[0] == {"MUG@shop": 5, "VASE@main": 7}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "text",
     [
@@ -284,6 +287,7 @@ SHORT_NAMES = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("encoding", "name"), SHORT_NAMES)
 def test_short_word_is_not_taken_for_western_text(tmp_path: Path, encoding: str, name: str) -> None:
     with pytest.raises(AnswerNeeded, match="its encoding cannot be detected"):
@@ -295,6 +299,7 @@ def test_one_western_word_is_enough(tmp_path: Path, name: str) -> None:
     assert name_in(tmp_path, name, "cp1252") == name
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("encoding", "name"), NAMES.items(), ids=NAMES)
 def test_unknown_encoding_is_offered_by_name(tmp_path: Path, encoding: str, name: str) -> None:
     with pytest.raises(AnswerNeeded, match=f"encoding='{encoding}'") as raised:

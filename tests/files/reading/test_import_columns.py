@@ -565,6 +565,7 @@ def test_evidence_in_the_last_line_of_a_long_file_counts(
     assert [question.subject for question in questions] == ["Flow", "Where"]
 
 
+@pytest.mark.slow
 def test_directions_are_recognized_in_any_order(store: InventoryStore, tmp_path: Path) -> None:
     text = "sku,qty,Type" + " / CUP,1,in" * 300 + " / JUG,1,out / Total,301,"
     assert store.import_file(written(tmp_path, text), kind="adjust").errors == ()

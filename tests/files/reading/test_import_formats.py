@@ -68,6 +68,7 @@ ODOO = "Location,Product,Lot/Serial Number,Quantity,Counted Quantity"
 INVENTREE = "Part ID,Part Name,Quantity,Status,Location Name,Customer ID\n"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("text", "stock"),
     [
@@ -235,6 +236,7 @@ def test_row_without_own_stock_is_skipped(shop: InventoryStore, path: Path, text
     assert (shop.available("PEN"), shop.available("INK")) == (9, 3)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "text",
     [

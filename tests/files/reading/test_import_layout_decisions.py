@@ -170,6 +170,7 @@ def test_handwritten_ignore_is_obeyed_with_a_note(job: Job) -> None:
     job.run("SKU,Qty,Type\nCUP,2,OUT", "adjust")
 
 
+@pytest.mark.slow
 def test_edited_guess_is_a_decision(job: Job) -> None:
     job.run(["Stock"])
     job.layout = evolve(job.layout, sheet="More")

@@ -79,6 +79,7 @@ def test_bad_edit_is_explained(shop: TextImporter, old: str, new: str, message: 
         shop.run("Code,Qty,Driver\nCUP,1,Al\n", layout=path)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("data", "added"),
     [
@@ -251,6 +252,7 @@ def test_corrected_draft_reads_an_unfamiliar_file(shop: TextImporter, text: str)
     assert cups(shop) == 107
 
 
+@pytest.mark.slow
 def test_daily_orders_need_one_layout(shop: TextImporter) -> None:
     headings = "Invoice,Code,Qty,Town\n"
     layout = shop.run(headings, "orders", unmatched_returns="receive").layout
@@ -273,6 +275,7 @@ def saved(report: ImportReport) -> Layout:
 LINE = {"sku": "CUP", "quantity": 2}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("first", [[LINE], []])
 def test_only_a_new_outer_key_is_asked_about(shop: TextImporter, first: list[object]) -> None:
     known = {"quantity": 7, "status": "ok", "page": {"next": None}, "tags": ["a"]}
@@ -328,6 +331,7 @@ def test_layout_watches_an_empty_status_column(shop: TextImporter, first: str) -
     assert cups(shop) == 102
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_layout", [False, True])
 @pytest.mark.parametrize("is_outer", [False, True])
 def test_json_receipt_of_another_day(shop: TextImporter, is_outer: bool, has_layout: bool) -> None:
@@ -344,6 +348,7 @@ def test_json_receipt_of_another_day(shop: TextImporter, is_outer: bool, has_lay
     assert [each.kind for each in report.questions] == ["changed_order"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_layout", [False, True])
 @pytest.mark.parametrize("order", ["0213", "2013", "3210", "1032"])
 def test_sorted_variants_are_rejected(shop: TextImporter, order: str, has_layout: bool) -> None:

@@ -58,6 +58,7 @@ def test_import_asks_and_offers_the_true_quantity_first(
     assert shop.stock == {"CUP": 30}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "text"),
     [
@@ -103,6 +104,7 @@ def test_quantities_under_a_lone_heading_do_not_become_skus(shop: TextImporter) 
     assert shop.stock == {}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("heading", "good", "bad"),
     [

@@ -296,6 +296,7 @@ def test_loss_found_in_the_morning_does_not_stop_the_days_orders(shop, lost, sol
     assert (shop.mugs, len(warnings())) == (20 - lost - sold, 1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_booked", [True, False])
 def test_return_that_needs_no_command_is_not_asked_about(shop, is_booked, warnings):
     shop.put_item("CUP")

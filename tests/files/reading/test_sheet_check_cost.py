@@ -27,6 +27,7 @@ def load(shop, figures):
     return shop.load("count", "sku,on_hand,Counted at", *rows, count=count, on_error="skip")
 
 
+@pytest.mark.slow
 def test_short_sheet_reads_one_page_of_a_busy_day(shop, monkeypatch):
     for _ in range(12):
         shop.ship(dict.fromkeys(CUPS, 1))
@@ -58,6 +59,7 @@ def test_single_sale_is_found_behind_many_other_movements(shop):
         load(shop, dict.fromkeys([*CUPS, "MISTYPED"], 30))
 
 
+@pytest.mark.slow
 def test_sale_is_found_behind_later_movements_that_cancel_out(shop):
     shop.ship({"CUP-29": 1})
     shop.execute([calls.receive({"A": 1})] * 40)

@@ -199,6 +199,7 @@ def test_json_lines_are_parsed_and_errors_reported_per_line(tmp_path: Path) -> N
         assert rows[-1].values == {"sku": "C", "quantity": 2}
 
 
+@pytest.mark.slow
 def test_large_json_array_is_streamed(tmp_path: Path) -> None:
     """The array is never loaded as a whole, and each object is numbered by its position."""
     objects = [{"sku": f"{number}", "note": "x" * 500, "quantity": 1} for number in range(1_000)]
@@ -227,6 +228,7 @@ def test_json_with_several_lists_is_rejected(tmp_path: Path) -> None:
     assert len(rows) == 1
 
 
+@pytest.mark.slow
 def test_unterminated_json_object_is_rejected(tmp_path: Path) -> None:
     with pytest.raises(InvalidRequest, match="longer than 1 MiB"):
         read(tmp_path / "t.json", '[{"sku": "' + "x" * (3 << 20))

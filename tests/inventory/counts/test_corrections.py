@@ -72,6 +72,7 @@ def test_rest_of_a_partly_returned_sale_comes_back_after_a_count(stocked: Checke
     assert stocked.reverse(sale.seq).levels[0].on_hand == 10
 
 
+@pytest.mark.slow
 def test_repeated_partial_shipment_still_names_its_own_seq(stocked: CheckedStore) -> None:
     order = stocked.reserve({"MUG": 8})
     first = stocked.fulfill(order, {"MUG": 1}, idempotency_key="parcel-1")

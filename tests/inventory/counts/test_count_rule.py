@@ -288,6 +288,7 @@ def test_count_is_rejected_only_if_it_needs_archived_history(shop, count):
     assert mugs_in(shop) == 14
 
 
+@pytest.mark.slow
 def test_back_dated_correction_does_not_date_an_archived_mistake(shop, count):
     long_ago = shop.moment()
     count(20)

@@ -48,6 +48,7 @@ def counted(store: CheckedStore, location: str = "main", **lines: int) -> Receip
 # --- Overlapping stocktakes -------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("order", [(0, 1), (1, 0)])
 def test_two_stocktakes_apply_the_same_difference_once(
     shop: CheckedStore, order: tuple[int, int]
@@ -58,6 +59,7 @@ def test_two_stocktakes_apply_the_same_difference_once(
     assert on_hand(shop) == 13
 
 
+@pytest.mark.slow
 def test_later_count_supersedes_only_the_lines_of_its_levels(shop: CheckedStore) -> None:
     earlier = recorded(shop, A=13, B=4)
     counted(shop, A=12)
@@ -83,6 +85,7 @@ def test_discarded_stocktake_supersedes_nothing(shop: CheckedStore) -> None:
     assert on_hand(shop) == 13
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("reason", [None, "count", "correction"])
 @pytest.mark.parametrize("quantity", [10, 13])
 def test_any_set_on_hand_supersedes_a_line(
@@ -94,6 +97,7 @@ def test_any_set_on_hand_supersedes_a_line(
     assert on_hand(shop) == quantity
 
 
+@pytest.mark.slow
 def test_recording_again_revives_a_superseded_line(shop: CheckedStore) -> None:
     count = recorded(shop, A=13)
     shop.set_on_hand("A", 12, force=True)
@@ -102,6 +106,7 @@ def test_recording_again_revives_a_superseded_line(shop: CheckedStore) -> None:
     assert on_hand(shop) == 11
 
 
+@pytest.mark.slow
 def test_applying_a_line_adds_its_delta_to_lines_recorded_later(shop: CheckedStore) -> None:
     earlier = recorded(shop, A=13)
     shop.ship({"A": 2})
@@ -173,6 +178,7 @@ def test_late_transfer_moves_only_the_end_that_was_not_counted(shop: CheckedStor
     assert (on_hand(shop), on_hand(shop, "A", "back")) == (6, 4)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("place", [calls.reserve, calls.backorder])
 def test_late_shipment_ends_its_reservation_without_moving_stock(
     shop: CheckedStore, place: Callable[..., calls.Call[Reservation]]
@@ -250,6 +256,7 @@ def test_goods_that_come_back_after_a_count_move_the_stock(shop: CheckedStore) -
 # --- Working on a stocktake -------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_removed_line_leaves_its_sku_unchanged(shop: CheckedStore) -> None:
     sold = an_hour_ago(shop)
     count = recorded(shop, A=1, B=4)
@@ -281,6 +288,7 @@ def test_uncounted_lists_the_stocked_levels_without_a_line(shop: CheckedStore) -
     assert [level.sku for level in shop.list_uncounted(count)] == ["B"]
 
 
+@pytest.mark.slow
 def test_commitments_are_blamed_only_if_there_are_some(shop: CheckedStore) -> None:
     count = recorded(shop, A=2)
     shop.ship({"A": 5})

@@ -103,6 +103,7 @@ def test_reversal_reads_no_sale_even_after_a_restart(tmp_path, monkeypatch):
         assert (seqs, shop.mugs()) == ({mistake}, 5)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", [4, 5])
 def test_verify_expects_landmarks_in_the_index_only_from_the_upgrade_on(
     tmp_path, monkeypatch, protocol

@@ -110,6 +110,7 @@ def test_concurrent_equal_sheets_count_once_per_key(shop, monkeypatch, number, o
     assert counted(shop) == dict.fromkeys(SKUS, total)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("first", [{"A": 25}, SHEET | {"H": 1}])
 def test_key_does_not_resume_another_sheet(shop, first):
     record(shop, first, idempotency_key="k")
@@ -136,6 +137,7 @@ def test_refused_sheets_record_nothing(shop, monkeypatch):
     assert counted(shop) == {"H": 1}
 
 
+@pytest.mark.slow
 def test_rejected_part_says_which_lines_are_recorded(shop):
     for _ in range(40):
         shop.receive({"D": 1})
@@ -151,6 +153,7 @@ def test_older_server_gets_no_mark(shop, monkeypatch):
     assert shop.resolve("k") is None
 
 
+@pytest.mark.slow
 def test_client_follows_the_marks_if_an_older_server_answers(shop, monkeypatch):
     monkeypatch.setattr("distinv.inventory.state.reading.is_mark", lambda effects: False)
     before_command(shop, monkeypatch, 6, fail)
@@ -162,6 +165,7 @@ def test_client_follows_the_marks_if_an_older_server_answers(shop, monkeypatch):
     assert shop.resolve("k").seq == shop.get_count(1).version
 
 
+@pytest.mark.slow
 def test_resolving_another_command_reads_no_history(shop, monkeypatch):
     shop.put_item("MUG", idempotency_key="k")
     monkeypatch.delattr(count_sheets.query_builders, "command_at")

@@ -123,6 +123,7 @@ def test_only_a_sale_can_be_returned_elsewhere(shop: CheckedStore) -> None:
         shop.reverse(delivery.seq, location="quarantine")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("lines", [None, {"A": 1}])
 def test_right_to_sell_is_enough_only_for_a_sale(
     shop: CheckedStore, lines: dict[str, int] | None

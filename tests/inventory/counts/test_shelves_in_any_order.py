@@ -19,6 +19,7 @@ def add_shelves(shop, shelves):
     return stocktake
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("order", list(permutations(range(3))))
 def test_shelves_give_the_same_stock_in_any_order(order):
     shop = History(protocol=5)

@@ -85,6 +85,7 @@ def test_stocktake_cannot_go_below_the_committed_quantity(shop: CheckedStore) ->
         assert (shortage.sku, shortage.requested, shortage.available) == ("A", 5, 4)
 
 
+@pytest.mark.slow
 def test_stocktake_shortage_is_rejected_or_releases_newest_reservations(shop: CheckedStore) -> None:
     for lines in ({"A": 3}, {"A": 3, "B": 2}, {"B": 1}, {"A": 3}):
         shop.reserve(lines)
@@ -117,6 +118,7 @@ def test_stocktake_stays_open_if_a_later_operation_is_rejected(shop: CheckedStor
 # --- rejections and limits ------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_closed_or_unknown_stocktake_rejects_commands(shop: CheckedStore) -> None:
     count = shop.open_count()
     shop.apply_count(count)
@@ -137,6 +139,7 @@ def test_closed_or_unknown_stocktake_rejects_commands(shop: CheckedStore) -> Non
         shop.apply_count(count, on_shortage="clamp")  # type: ignore[arg-type]
 
 
+@pytest.mark.slow
 def test_stocktakes_are_limited_in_number_and_size() -> None:
     with CheckedStore(limits=Limits(counts_max=1, lines_per_command=2)) as store:
         for sku in "ABC":

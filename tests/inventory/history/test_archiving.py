@@ -178,6 +178,7 @@ def test_rejected_command_archives_nothing(shop: CheckedStore) -> None:
     assert (shop.machine.horizon.seq, shop.machine.due_us) == (0, None)
 
 
+@pytest.mark.slow
 def test_archiving_does_not_hide_earlier_damage(shop: CheckedStore) -> None:
     archive_all(shop)
     shop.machine._database.execute("UPDATE levels SET on_hand = 11 WHERE sku = 'A'")

@@ -107,6 +107,7 @@ COSTS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("prepare", COSTS)
 def test_command_needs_exactly_its_cost_of_the_history_budget(prepare, monkeypatch):
     shop = History()

@@ -109,6 +109,7 @@ def test_undo_of_orders_that_share_an_item_is_indexed_without_tracing(history, m
     assert seqs_of(history, "A") == [batch, undo]
 
 
+@pytest.mark.slow
 def test_archiving_removes_entries_after_their_original(history):
     seqs = undo_chain(history)
     for reversals_left, seq in zip([3, 2, 1, 0], seqs):
@@ -119,6 +120,7 @@ def test_archiving_removes_entries_after_their_original(history):
         assert history.machine.problems() == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("row", [0, 1])
 def test_verification_notices_a_row_that_was_never_written(history, row):
     _, undo = undo_chain(history, 1)

@@ -148,6 +148,7 @@ def test_first_page_of_past_levels_is_as_full_as_in_0_4_0():
         assert len(store.list_levels(at=seq, limit=1_000)) == 140
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [{}, {"after": 1}, {"newest_first": True}])
 @pytest.mark.parametrize(("sales", "expected"), [(60, 60), (150, 80)])
 def test_page_of_an_item_is_as_full_as_in_0_4_0(options, sales, expected):

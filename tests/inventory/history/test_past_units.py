@@ -46,6 +46,7 @@ def upgrade_and_archive(shop):
     list(shop.archive(DELIVERY_SEQ))
 
 
+@pytest.mark.slow
 def test_change_without_stock_needs_the_earlier_history(shop, exported):
     shop.execute([SELL, RESCALE, calls.receive({"A": 1}), RENAME])
     assert exported() == [("1.5", "kg")]

@@ -145,6 +145,7 @@ def test_fulfill_has_the_causes_of_ship():
         assert booked(history, calls.fulfill(order.id, reason=reason))[1] == {cause: -2}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", [3, 6])
 @pytest.mark.parametrize(("call", "cause"), [pair for pair in MOVEMENTS if pair[1] != "sold"])
 def test_lowering_anything_but_a_sale_keeps_its_cause(protocol, call, cause):

@@ -263,6 +263,7 @@ def test_sale_entered_after_a_feed_ends_at_the_real_stock(shop, report):
     assert report(shop, since=fed_at + TICK) == row(opening=95, adjusted=-5, closing=90)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("paperwork", ["late sale", "correction", "dated set"])
 def test_punctual_count_does_not_change_a_closed_period_with_a_feed(shop, report, paperwork):
     delivery = shop.receive({"A": 100})
@@ -284,6 +285,7 @@ def test_punctual_count_does_not_change_a_closed_period_with_a_feed(shop, report
     assert report(shop, since=until + TICK) == row(opening=15, closing=15)
 
 
+@pytest.mark.slow
 def test_count_is_corrected_in_parts(shop, report):
     shop.receive({"A": 10})
     sold_at = shop.wait(DAY_S)

@@ -392,6 +392,7 @@ def test_ledger_does_not_read_all_later_entries_of_a_sku(
         assert read.call_count < 70
 
 
+@pytest.mark.slow
 def test_one_seq_in_32_is_sampled_whatever_the_period_of_the_workload() -> None:
     for start in (1, 10**11):
         sampled = [seq for seq in range(start, start + 32_000) if next_sampled(seq) == seq]

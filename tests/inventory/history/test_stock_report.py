@@ -225,6 +225,7 @@ def test_scales_are_converted_and_units_are_kept_apart(shop, report):
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("search_cost", [0, 1_000])
 @pytest.mark.parametrize("is_deleted_within", [True, False])
 @pytest.mark.parametrize("successor", [{"unit": "m", "scale": 2}, {"unit": "kg", "scale": 3}])
@@ -286,6 +287,7 @@ def test_deleted_level_without_stock_keeps_its_unit(shop, report, deletion):
     assert rows == [{"sku": "A", "unit": "kg", "returned": 1.5, "adjusted": -1.5}]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shop", [2], indirect=True)
 def test_unit_that_was_not_kept_is_not_guessed(shop, report):
     shop.put_item("A", unit="kg", scale=1)
@@ -456,6 +458,7 @@ def test_whole_history_needs_no_lookup_of_returned_sales(shop, report, monkeypat
     assert report(since=back.seq) == [{"sku": "A", "opening": 8, "returned": 1, "closing": 9}]
 
 
+@pytest.mark.slow
 def test_undoing_the_reversal_of_an_archived_write_off_is_marked(shop, report):
     shop.receive({"A": 10})
     write_off = shop.ship({"A": 4}, reason="damaged")
@@ -469,6 +472,7 @@ def test_undoing_the_reversal_of_an_archived_write_off_is_marked(shop, report):
     assert (row["closing"], row["unknown_entries"]) == (8, 1)
 
 
+@pytest.mark.slow
 def test_refund_of_an_archived_sale_is_shown_although_it_moved_nothing(shop, report):
     shop.put_item("A", scale=1)
     shop.receive({"A": 15})

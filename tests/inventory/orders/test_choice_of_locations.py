@@ -78,6 +78,7 @@ def test_order_takes_the_first_location_that_has_all_or_else_is_split(
     assert take(lines, **{"locations": BOTH} | options) == expected
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("quantity", "options", "available"),
     [

@@ -225,6 +225,7 @@ def test_replay_of_a_released_reservation_warns_in_reserve_and_raises_in_hold(st
         pass
 
 
+@pytest.mark.slow
 @pytest.mark.anyio
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])
 async def test_wait_for_does_not_change_who_commits(caplog):

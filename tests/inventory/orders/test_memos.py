@@ -109,6 +109,7 @@ def test_row_without_a_memo_keeps_its_released_fields(log):
     assert released in [body for _, _, body in log.machine._database.opening.scan()]
 
 
+@pytest.mark.slow
 def test_memo_of_an_open_reservation_outlives_the_archive_and_a_snapshot(log, tmp_path):
     log.run(calls.execute([with_memo(ORDER), with_memo(ORDER), calls.fulfill(1)]))
     remove_history(log)
@@ -137,6 +138,7 @@ def test_restore_gives_the_memo_of_its_time(tmp_path, until, expected):
     assert row.memo == expected
 
 
+@pytest.mark.slow
 def test_memos_count_towards_the_limit_of_open_reservations(log):
     log.configure(reservations_max=4)
     full = with_memo(ORDER, bytes(3 * 256))

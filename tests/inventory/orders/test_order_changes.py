@@ -146,6 +146,7 @@ def test_ended_order_cannot_be_changed(
         getattr(shop, change)(order, {"A": 1})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("change", CHANGES)
 def test_expired_order_cannot_be_changed(shop: CheckedStore, change: str) -> None:
     order = shop.amend(shop.reserve({"A": 4}), {"A": 5})

@@ -137,6 +137,7 @@ def test_committed_reservation_has_no_deadline(shop: CheckedStore) -> None:
     assert shop.get_reservation(reservation).state == "committed"
 
 
+@pytest.mark.slow
 def test_reservations_expire_in_order_of_deadline_and_id(shop: CheckedStore) -> None:
     for ttl in (30, 10, 20, 10):
         shop.reserve({"A": 1}, ttl=ttl)
@@ -274,6 +275,7 @@ def test_list_reservations_filters_by_state_sku_and_reference(shop: CheckedStore
         shop.list_reservations("open")  # type: ignore[arg-type]
 
 
+@pytest.mark.slow
 def test_number_of_open_reservation_lines_is_limited() -> None:
     with CheckedStore(limits=Limits(reservations_max=2)) as store:
         store.put_item("A")

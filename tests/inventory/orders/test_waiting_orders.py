@@ -135,6 +135,7 @@ def test_counts_write_offs_and_transfers_are_not_hindered(shop: CheckedStore) ->
     assert (shop.level("B").on_hand, shop.level("B").waiting) == (0, 9)
 
 
+@pytest.mark.slow
 def test_awaited_item_and_location_cannot_be_deleted(shop: CheckedStore) -> None:
     order = shop.backorder({"C": 1}, location="back")
     for call in (calls.delete_item("C"), calls.delete_location("back")):

@@ -23,6 +23,7 @@ def test_new_item_has_default_fields(store: CheckedStore) -> None:
     assert store.get_item("A") == Item("A", version=1)
 
 
+@pytest.mark.slow
 def test_put_item_updates_only_the_given_fields(store: CheckedStore) -> None:
     store.put_item("A", name="Tea", unit="kg", scale=3, attributes={"b": 1, "a": "x"})
     store.put_item("A", name="Green tea")

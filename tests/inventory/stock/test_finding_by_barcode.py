@@ -48,6 +48,7 @@ def test_barcode_attributes_are_searched(shop: CheckedStore, name: str, value: s
     assert (found(shop, EAN), found(shop, OTHER)) == (["A"], [])
 
 
+@pytest.mark.slow
 def test_barcodes_stay_until_they_are_replaced(shop: CheckedStore) -> None:
     shop.put_item("C", barcodes=[UPC])
     assert shop.put_item("C", name="Cup", attributes={"color": "red"}).barcodes == (UPC,)
@@ -82,6 +83,7 @@ GTIN = f"0{OTHER}"
 SSCC = "106141411234567897"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("start", ["", "]C1", "]d2", "]Q3", "]e0", "\x1d", "]d210LOT\x1d"])
 def test_gtin_is_found_after_any_gs1_element(shop: CheckedStore, start: str) -> None:
     shop.put_item("A", barcodes=[OTHER])
@@ -92,6 +94,7 @@ def test_gtin_is_found_after_any_gs1_element(shop: CheckedStore, start: str) -> 
             assert found(shop, f"{start}{before}01{GTIN}{after}") == ["A"], (before, after)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "code",
     [
@@ -107,6 +110,7 @@ def test_later_gtin_is_found_in_each_notation(shop: CheckedStore, code: str) -> 
     assert found(shop, code) == ["A"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "code",
     [

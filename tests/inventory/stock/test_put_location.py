@@ -29,6 +29,7 @@ def settings(locations: tuple[Location, ...]) -> dict[str, bool]:
     return {each.name: each.sellable for each in locations}
 
 
+@pytest.mark.slow
 def test_put_location_keeps_an_existing_location_if_sellable_is_none(shop: CheckedStore) -> None:
     before = shop.list_locations()
     assert tuple(shop.put_location(each.name, sellable=None) for each in before) == before
@@ -78,6 +79,7 @@ def test_put_item_keeps_omitted_fields(store: CheckedStore) -> None:
     assert {name: getattr(item, name) for name in given} == given
 
 
+@pytest.mark.slow
 @pytest.mark.anyio
 async def test_put_location_works_with_an_older_leader_if_sellable_is_none(
     monkeypatch: pytest.MonkeyPatch,

@@ -137,6 +137,7 @@ def test_uncounted_follows_claims_through_restarts_and_rejections(tmp_path: Path
         assert uncounted(store, count) == []
 
 
+@pytest.mark.slow
 def test_uncounted_since_omits_a_counted_level_that_is_short_again(short: CheckedStore) -> None:
     short.set_on_hand("JUG", 1, reason="count", force=True)
     short.ship({"JUG": 2}, happened=True)

@@ -190,6 +190,7 @@ def test_unknown_item_is_rejected(shop: CheckedStore, move: Move) -> None:
         move(shop, {"A": 1, "NOPE": 1})
 
 
+@pytest.mark.slow
 def test_sku_is_not_normalized(shop: CheckedStore) -> None:
     with pytest.raises(UnknownItem):
         shop.ship({"a": 1})

@@ -140,6 +140,7 @@ def test_damage_does_not_hide_a_signal_of_a_shop_with_most_items(chain, sellable
         chain.run(calls.put_location("shop-07", sellable=sellable))
 
 
+@pytest.mark.slow
 def test_uncounted_reads_only_the_stock_of_its_location(chain, level_reads, monkeypatch):
     monkeypatch.setattr("distinv.inventory.state.stocked_levels.STEP_ITEMS", 2)
     chain.run(calls.open_count(location="shop-07"))
@@ -147,6 +148,7 @@ def test_uncounted_reads_only_the_stock_of_its_location(chain, level_reads, monk
     assert len(level_reads) == len(SKUS)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("damage", ["DELETE FROM levels", "UPDATE levels SET on_hand = 0"])
 def test_damage_does_not_hide_an_uncounted_level(chain, damage):
     chain.run(calls.open_count(location="kiosk"))

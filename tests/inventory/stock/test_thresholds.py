@@ -123,6 +123,7 @@ def test_reorder_point_can_be_read_while_the_item_is_not_low(store: CheckedStore
         store.get_reorder_point("C")
 
 
+@pytest.mark.slow
 def test_list_low_stock_is_paged(store: CheckedStore) -> None:
     for sku in ("A1", "A2", "A3", "B1"):
         store.put_item(sku)

@@ -94,6 +94,7 @@ def test_damaged_level_is_not_sold_and_its_neighbors_are(path):
         assert store.ship({"SKU-0000": 1, "SKU-0002": 1}).levels[0].on_hand == 35
 
 
+@pytest.mark.slow
 def test_retried_order_is_refused_if_the_key_index_is_damaged(shop, path):
     tamper(path, "DELETE FROM key_index", "DELETE FROM index_steps")
     with InventoryStore(path, clock=lambda: 0) as store:
@@ -137,6 +138,7 @@ def test_query_on_a_zeroed_page_loses_no_unflushed_command(path):
         assert machine.state_digest() == digest
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_open", [False, True])
 def test_outdated_row_from_a_lost_write_makes_the_store_unusable(path, is_open):
     tamper(path, "CREATE TABLE old AS SELECT * FROM levels")
@@ -227,6 +229,7 @@ def stock_in(path):
         return store.level("SKU-0000").on_hand
 
 
+@pytest.mark.slow
 def test_unflushed_keyed_sale_survives_a_query_of_damaged_history(path):
     with closing(StateMachine(str(path))) as machine:
         run(machine, [calls.receive({"SKU-0001": 1})])
@@ -238,6 +241,7 @@ def test_unflushed_keyed_sale_survives_a_query_of_damaged_history(path):
     assert stock_in(path) == 30
 
 
+@pytest.mark.slow
 def test_unflushed_sale_survives_a_scrub_of_its_damaged_level(path):
     with closing(StateMachine(str(path))) as machine:
         sell_without_flush(machine)

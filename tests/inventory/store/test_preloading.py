@@ -48,6 +48,7 @@ def test_preloading_after_restarts_gives_the_state_of_single_reads(tmp_path, mon
         assert replica.state_digest() == shop.machine.state_digest()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("job", ["read", "set"])
 def test_levels_of_a_stock_list_need_no_statement_each(tmp_path, job):
     skus = [f"item-{number}" for number in range(200)]

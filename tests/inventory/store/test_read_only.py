@@ -61,6 +61,7 @@ def read_only(folder: Path, mode: int = 0o444) -> Iterator[None]:
         folder.chmod(0o755)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("beside", [(), ("-wal",), ("-wal", "-shm")], ids="+".join)
 def test_verify_and_backup_work_in_a_read_only_directory(
     folder: Path, beside: tuple[str, ...]

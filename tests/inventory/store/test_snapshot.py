@@ -119,6 +119,7 @@ def test_snapshot_contains_the_whole_state_at_its_position(
     log.machine.close()
 
 
+@pytest.mark.slow
 def test_retry_after_snapshot_install_gets_the_recorded_result(tmp_path: Path) -> None:
     log, session = shop(str(tmp_path / "store.db"))
     recorded = [log.machine.result(session, number) for number in (1, 2, 3)]
@@ -142,6 +143,7 @@ def test_retry_after_snapshot_install_gets_the_recorded_result(tmp_path: Path) -
     log.machine.close()
 
 
+@pytest.mark.slow
 def test_in_memory_snapshot_works_without_sqlite_serialize(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -184,6 +186,7 @@ def test_commands_continue_while_a_snapshot_is_written(tmp_path: Path) -> None:
     log.machine.close()
 
 
+@pytest.mark.slow
 def test_snapshot_ignores_commits_between_copy_steps(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -384,6 +387,7 @@ def test_snapshot_of_a_damaged_store_is_rejected(
     target.check()
 
 
+@pytest.mark.slow
 def test_snapshot_with_a_wrong_key_count_is_rejected(
     tmp_path: Path, target: Target, made: tuple[bytes, SnapshotHead]
 ) -> None:

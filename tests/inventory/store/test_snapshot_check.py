@@ -54,6 +54,7 @@ def test_snapshot_with_checksums_is_not_replayed(tmp_path: Path) -> None:
         assert "replaying the ledger" in machine.problems()[0]
 
 
+@pytest.mark.slow
 def test_verify_backup_and_restore_replay_a_store_with_checksums(tmp_path: Path) -> None:
     store = tmp_path / "server" / STORE_FILE
     store.parent.mkdir()
@@ -65,6 +66,7 @@ def test_verify_backup_and_restore_replay_a_store_with_checksums(tmp_path: Path)
         restore(store, tmp_path / "restored", cluster_name="shop")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", [1, 2, 3])
 def test_snapshot_without_checksums_is_replayed(tmp_path: Path, protocol: int) -> None:
     with pytest.raises(StoreDamaged, match="replaying the ledger"):

@@ -119,6 +119,7 @@ def test_standalone_store_keeps_acknowledged_commands_after_a_crash(tmp_path: Pa
         assert store.machine.problems() == []
 
 
+@pytest.mark.slow
 def test_store_file_can_be_opened_only_once_at_a_time(tmp_path: Path) -> None:
     path = tmp_path / "store.db"
     with InventoryStore(path), pytest.raises(StorageError, match="in use"):
@@ -139,6 +140,7 @@ def in_a_fork(check: Callable[[], None]) -> bool:
     return os.waitstatus_to_exitcode(os.waitpid(process, 0)[1]) == 0
 
 
+@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 def test_forked_process_cannot_use_its_parents_store(tmp_path: Path) -> None:
     """Otherwise both processes could sell the last unit, each from its own cache."""
@@ -674,6 +676,7 @@ def test_worker_functions_raise_after_the_store_is_closed(tmp_path: Path) -> Non
             call()
 
 
+@pytest.mark.slow
 def test_file_lock_is_released_when_the_last_thread_finishes(tmp_path: Path) -> None:
     path = str(tmp_path / "store.db")
     log = busy_log(StateMachine(path), 5)
@@ -686,6 +689,7 @@ def test_file_lock_is_released_when_the_last_thread_finishes(tmp_path: Path) -> 
     StateMachine(path).close()
 
 
+@pytest.mark.slow
 def test_store_serializes_calls_from_several_threads() -> None:
     with InventoryStore() as store:
         store.put_item("A")

@@ -94,6 +94,7 @@ def store(path: Path) -> Iterator[InventoryStore]:
         yield store
 
 
+@pytest.mark.slow
 @only_on_linux
 def test_sales_continue_after_the_application_copies_its_open_store(
     store: InventoryStore, path: Path, tmp_path: Path
@@ -192,6 +193,7 @@ def test_units_that_a_process_sold_from_the_unlocked_store_are_not_sold_again(
     assert units_after_a_crash(path) == 0
 
 
+@pytest.mark.slow
 def test_sale_is_refused_while_another_store_holds_the_new_lock(
     store: InventoryStore, path: Path
 ) -> None:
@@ -243,6 +245,7 @@ def test_store_works_through_a_link_and_after_a_change_of_directory(
             store.receive({"A": 1})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("first", ["link", "store.db"])
 @pytest.mark.parametrize("second", ["link", "other-link", "store.db"])
 def test_store_cannot_be_opened_twice_through_a_link(first: str, second: str, path: Path) -> None:

@@ -68,6 +68,7 @@ def test_dropped_store_is_closed_without_a_collection(path: Path) -> None:
     assert InventoryStore(path).seq == 2
 
 
+@pytest.mark.slow
 def test_dropped_store_in_a_cycle_does_not_lock_out_its_successor(path: Path) -> None:
     cycle: list[object] = [InventoryStore(path)]
     cycle.append(cycle)
@@ -91,6 +92,7 @@ def test_failed_store_can_be_opened_again_without_close(path: Path) -> None:
         assert reopened.available("A") == 0
 
 
+@pytest.mark.slow
 def test_lock_error_names_this_process(path: Path) -> None:
     expected = rf"\(pid {os.getpid()}\), in this process.*close\(\).*notebook"
     with InventoryStore(path), pytest.raises(StorageError, match=expected):

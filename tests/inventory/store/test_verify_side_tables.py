@@ -90,6 +90,7 @@ def test_damaged_barcode_index_contradicts_the_items(
     assert problems(database) == [f"the barcode index {problem}"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("table", "change"),
     [

@@ -133,6 +133,7 @@ async def test_repaired_journal_is_reported(tmp_path):
         assert server.status().journal_damage_us
 
 
+@pytest.mark.slow
 async def test_server_without_a_journal_and_with_a_damaged_store_says_what_to_do(tmp_path):
     cluster = cluster_in(tmp_path, 1)
     await make_history(cluster, 1)

@@ -65,6 +65,7 @@ def as_user(user: int) -> Iterator[None]:
         os.seteuid(0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("target", ["new", "new/deeper/node", "made-by-root"])
 def test_restore_gives_the_files_to_the_owner_of_the_parent(state: Path, target: str) -> None:
     if target == "made-by-root":
@@ -79,6 +80,7 @@ def test_files_restored_into_a_shared_directory_stay_owned_by_root(state: Path) 
     assert owners(state) == {(0, 0)}
 
 
+@pytest.mark.slow
 def test_recovery_leaves_no_root_owned_lock(state: Path, node: Path) -> None:
     (node / "lock").unlink()
     recovery.copy_everything(node, state.parent / "copy")
@@ -88,6 +90,7 @@ def test_recovery_leaves_no_root_owned_lock(state: Path, node: Path) -> None:
     assert owners(state) == {(SERVICE, SERVICE)}
 
 
+@pytest.mark.slow
 def test_service_user_detects_an_interrupted_recovery_started_by_root(
     node: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -101,6 +104,7 @@ def test_service_user_detects_an_interrupted_recovery_started_by_root(
         recovery.check_not_interrupted(node)
 
 
+@pytest.mark.slow
 async def test_server_started_as_root_leaves_no_root_owned_files(state: Path, node: Path) -> None:
     async with running(FileCluster(state, expect=1).server(0)):
         assert owners(state) == {(SERVICE, SERVICE)}

@@ -52,6 +52,7 @@ def test_archive_of_an_earlier_attempt_is_synced_before_it_is_relied_on(
     assert [entry.seq for entry in read_ledger(path, 0, until=6)] == [2, 3]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("limit", "last"), [(0, 6), (2, 3), (3, 4), (9, 6)])
 def test_ledger_is_read_across_pages_up_to_the_limit(original, monkeypatch, limit, last):
     monkeypatch.setattr(ledger_archive, "LIMITS", evolve(ledger_archive.LIMITS, page_rows=2))

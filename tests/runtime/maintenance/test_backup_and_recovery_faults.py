@@ -291,6 +291,7 @@ def test_restore_keeps_owner_and_mode_of_an_empty_directory(node: Path, tmp_path
 # --- damage ---------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_backup_fails_on_an_inconsistent_ledger(node: Path, tmp_path: Path) -> None:
     """Otherwise the damage would be found only by a restore, perhaps months later."""
     with closing(sqlite3.connect(node / "store.sqlite3")) as database:
@@ -301,6 +302,7 @@ def test_backup_fails_on_an_inconsistent_ledger(node: Path, tmp_path: Path) -> N
     assert [path.name for path in tmp_path.iterdir()] == ["node-0"]
 
 
+@pytest.mark.slow
 def test_restore_stops_at_the_first_problem(
     node: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

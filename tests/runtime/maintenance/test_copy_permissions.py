@@ -144,6 +144,7 @@ async def test_downloaded_backup_follows_the_umask(tmp_path: Path) -> None:
     assert mode_of(tmp_path / "copy") == 0o644
 
 
+@pytest.mark.slow
 def test_snapshot_is_private_while_it_is_written(tmp_path: Path) -> None:
     store = Log(calls.put_item("MUG")).store(tmp_path / STORE_FILE)
     store.chmod(0o600)

@@ -69,6 +69,7 @@ def test_file_opened_as_a_store_keeps_working_and_can_be_backed_up(path: Path) -
     assert verify_checksum(back_up(path.with_name("node"), path.with_name("again")).path)
 
 
+@pytest.mark.slow
 def test_refused_file_is_neither_changed_nor_left_locked(path: Path) -> None:
     intact = path.read_bytes()
     path.write_bytes(damaged := flipped(intact, 5_000))

@@ -120,6 +120,7 @@ def test_point_must_lie_after_the_start_of_the_history_and_not_after_its_end(sta
             check_until(state, until)
 
 
+@pytest.mark.slow
 def test_barcodes_are_those_of_the_rewound_catalog(backup, tmp_path):
     rewind(shutil.copy(backup, tmp_path / "copy"), 7)
     with opened(tmp_path / "copy") as store:
@@ -134,6 +135,7 @@ def test_rebuilt_index_is_stored_with_the_unexpired_keys(backup, tmp_path, monke
     assert read_with(store, first_problem) is None
 
 
+@pytest.mark.slow
 def test_forgotten_keys_are_not_restored(tmp_path):
     items = [calls.put_item("MUG", idempotency_key=key) for key in "abcde"]
     store = Log(*items, protocol=2, keys_kept_us=3_000_000).store(tmp_path / "copy")

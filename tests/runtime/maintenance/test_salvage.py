@@ -27,6 +27,8 @@ from distinv.runtime.maintenance.salvage import salvage
 from distinv.runtime.maintenance.verification import verify
 from distinv.wire.batch import ClusterSettings, OpenCommand
 
+pytestmark = pytest.mark.slow
+
 NOW_US = 1_700_000_500_000_000
 LOSE_BLOCK = "UPDATE ledger_blocks SET body = zeroblob(9) WHERE seq = 128"
 """This loses the seqs 65 to 128, which include all of SKU-0015."""
@@ -93,7 +95,6 @@ def outcome_of(shop, right, data, folder):
     return "recount" if found.recount else "history lost" if found.lost else "whole"
 
 
-@pytest.mark.slow
 def test_random_damage(shop, path, tmp_path):
     random, right, outcomes = Random(1), contents(path), Counter()
     for faults in [1, 4, 12] * 8:
@@ -105,7 +106,6 @@ def test_random_damage(shop, path, tmp_path):
     assert outcomes["history lost"] > 1
 
 
-@pytest.mark.slow
 def test_replay_rebuilds_all_state_and_indexes(shop, path, new):
     tables = ["barcodes", "counts", "index_steps", "items", "key_index", "last_counts"]
     tables += ["ledger_references", "levels", "locations", "low_items", "partial_reversals"]
@@ -116,7 +116,6 @@ def test_replay_rebuilds_all_state_and_indexes(shop, path, new):
     assert shop.outcome(new.read_bytes()) == "harmless"
 
 
-@pytest.mark.slow
 def test_one_bit_of_the_state_row_is_corrected(shop, path, new):
     path.write_bytes(shop.data.replace(b"\xa6levels\x93", b"\xa6mevels\x93"))
     assert verify(path).problems
@@ -127,7 +126,6 @@ def test_one_bit_of_the_state_row_is_corrected(shop, path, new):
         salvage(path, new.with_name("other"))
 
 
-@pytest.mark.slow
 def test_count_cannot_be_dated_before_a_salvage(path, new):
     tamper(path, LOSE_BLOCK, "DELETE FROM levels WHERE sku = 'SKU-0015'", "DELETE FROM last_counts")
     salvage(path, new)
@@ -139,7 +137,6 @@ def test_count_cannot_be_dated_before_a_salvage(path, new):
         assert store.apply_count(count).levels[0].on_hand == 7
 
 
-@pytest.mark.slow
 def test_calls_that_need_lost_history_are_refused(shop, path, new, tmp_path):
     tamper(path, LOSE_BLOCK)
     found = salvage(path, new)
@@ -169,7 +166,6 @@ def test_calls_that_need_lost_history_are_refused(shop, path, new, tmp_path):
     )
 
 
-@pytest.mark.slow
 def test_salvaged_store_can_be_archived_and_salvaged_again(path, new, tmp_path):
     tamper(path, LOSE_BLOCK)
     salvage(path, new)
@@ -190,7 +186,6 @@ def test_salvaged_store_can_be_archived_and_salvaged_again(path, new, tmp_path):
         assert not store.ship({"SKU-0015": 3}, idempotency_key="SKU-0015-order-0").replayed
 
 
-@pytest.mark.slow
 def test_only_unproved_levels_are_taken_off_sale(path, new, capsys):
     lose_levels = "UPDATE levels SET on_hand = 99 WHERE sku IN ('SKU-0010', 'SKU-0030')"
     right = contents(path)[0]
@@ -205,14 +200,12 @@ def test_only_unproved_levels_are_taken_off_sale(path, new, capsys):
         assert f"recount: {sku!r} at {location!r}" in printed
 
 
-@pytest.mark.slow
 def test_lost_keys_are_reported(path, new, capsys):
     tamper(path, LOSE_BLOCK, "DELETE FROM index_steps")
     assert main(["salvage", str(path), "--to", str(new), "--json"]) == 0
     assert json.loads(capsys.readouterr().out)["lost"][0]["keys_kept"] is False
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("protocol", "change"),
     [
@@ -238,7 +231,6 @@ def test_store_without_row_checksums(protocol, change, tmp_path, new):
         salvage(path, tmp_path / "other")
 
 
-@pytest.mark.slow
 def test_rows_between_two_zeroed_pages_are_found(tmp_path, new):
     path, random = tmp_path / "long", Random(1)
     with closing(StateMachine(str(path))) as machine:
@@ -272,7 +264,6 @@ async def sell_and_kill(folder):
         return shutil.copytree(folder / "node-0", folder / "killed"), sale.seq, digest
 
 
-@pytest.mark.slow
 @pytest.mark.anyio
 async def test_complete_journal_rebuilds_everything(tmp_path, new):
     node, seq, digest = await sell_and_kill(tmp_path)
@@ -282,7 +273,6 @@ async def test_complete_journal_rebuilds_everything(tmp_path, new):
     assert restore(new, tmp_path / "restored").digest == digest
 
 
-@pytest.mark.slow
 @pytest.mark.anyio
 async def test_server_keeps_its_journal_and_passes_the_store_on(path, new, tmp_path):
     name = restore(path, tmp_path / "node-0", cluster_name="shop").path.name
@@ -308,7 +298,6 @@ def test_outvoted_store_is_refused(path, new, tmp_path):
             function(*paths)
 
 
-@pytest.mark.slow
 def test_lost_expiry_does_not_bring_back_its_reservation(path, new):
     right = contents(path)[0]
     tamper(path, "DELETE FROM expiries", "DELETE FROM reservations")

@@ -84,6 +84,7 @@ def test_replay_gives_the_same_signals_and_stocked_locations(tmp_path, new):
     assert rows_of(new, *tables) == right
 
 
+@pytest.mark.slow
 def test_finished_row_without_a_checksum_is_replaced_by_the_history(salvaged, new):
     log = Log(*STOCKED, *[calls.reserve({"MUG": 1}), calls.release(1)], protocol=3)
     found = salvaged(log, "UPDATE reservations SET body = x'c1'")

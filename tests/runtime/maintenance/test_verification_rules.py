@@ -66,6 +66,7 @@ def test_store_without_commands_is_checked_too(log, tmp_path):
     assert verify(store).problems
 
 
+@pytest.mark.slow
 @pytest.mark.anyio
 async def test_store_matches_only_the_shared_log_with_its_header_and_last_record(log, tmp_path):
     service, record = MemoryLogService(), LogRecord(1, 0, b"")

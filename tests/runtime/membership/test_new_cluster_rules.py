@@ -53,6 +53,7 @@ def test_restore_is_durable_and_skips_the_numbers_of_the_old_cluster(backup, tmp
     assert {"writing to disk", "creating the cluster"} <= phases
 
 
+@pytest.mark.slow
 def test_numbers_continue_on_request_or_if_no_cluster_has_issued_any(backup, tmp_path):
     with InventoryStore(tmp_path / "store") as store:
         store.put_item("MUG")

@@ -249,6 +249,7 @@ def test_only_the_alarm_probes_when_dissolving_is_impossible(
     assert not has_dissolved(server)
 
 
+@pytest.mark.slow
 def test_number_of_tracked_clusters_is_bounded(network: VirtualNetwork) -> None:
     server = alone(network)
     bound = server.config.limits.servers_max
@@ -260,6 +261,7 @@ def test_number_of_tracked_clusters_is_bounded(network: VirtualNetwork) -> None:
     await_probe(server, Outsider(77))
 
 
+@pytest.mark.slow
 def test_only_cluster_with_leader_answers_a_probe(network: VirtualNetwork) -> None:
     server = alone(network)
     other, ask = Outsider(77), ClusterProbe("shop", 5)

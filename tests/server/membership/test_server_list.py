@@ -18,6 +18,7 @@ def same_everywhere(cluster: VirtualCluster) -> bool:
     return all(each == lists[0] for each in lists)
 
 
+@pytest.mark.slow
 def test_every_server_lists_the_learner() -> None:
     """Followers must list learners too, not only the voters and themselves."""
     cluster = VirtualCluster(4)
@@ -101,6 +102,7 @@ def test_server_list_is_resent_after_link_loss() -> None:
     assert shown(follower) == shown(leader)
 
 
+@pytest.mark.slow
 def test_server_list_is_accepted_only_from_the_leader() -> None:
     cluster = VirtualCluster(3)
     leader = cluster.settle()

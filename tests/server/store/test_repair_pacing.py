@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import pytest
 from support.server.repair_kit import RepairCluster, scrub_now
 
 
+@pytest.mark.slow
 def test_scrub_takes_short_steps_until_its_pass_is_complete(monkeypatch):
     shop = RepairCluster(1, voters=1)
     server = shop.leader

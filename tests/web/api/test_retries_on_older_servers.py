@@ -10,7 +10,7 @@ from distinv.client.backend import ClientBackend
 from distinv.inventory.protocol.commands import Command
 from distinv.testing import jumping_clock
 
-pytestmark = pytest.mark.anyio
+pytestmark = [pytest.mark.anyio, pytest.mark.slow]
 
 
 @pytest.fixture
@@ -36,7 +36,6 @@ def lose_next_reply(monkeypatch, *, is_applied):
     monkeypatch.setattr(ClientBackend, "begin", begin_in_protocol_2)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("is_applied", [True, False])
 async def test_put_location_can_be_retried(shop, monkeypatch, is_applied):
     lose_next_reply(monkeypatch, is_applied=is_applied)
@@ -46,7 +45,6 @@ async def test_put_location_can_be_retried(shop, monkeypatch, is_applied):
     assert (await shop.client.put_location("back", **options)).replayed == is_applied
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("is_applied", [True, False])
 async def test_scan_can_be_sent_again(shop, monkeypatch, is_applied):
     await shop.client.open_count()
@@ -56,7 +54,6 @@ async def test_scan_can_be_sent_again(shop, monkeypatch, is_applied):
     assert [line.counted for line in (await shop.client.get_count(1)).lines] == [1]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("is_applied", [True, False])
 async def test_review_can_be_sent_again(shop, monkeypatch, is_applied):
     await shop.client.record_count(await shop.client.open_count(), {"MUG": 2})

@@ -155,6 +155,7 @@ async def test_only_watch_accepts_the_cookie_of_the_page():
             assert (await head_of(call, "/watch", **headers))[0] == status, headers
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_host_may_lack_the_port_only_if_the_browser_reports_the_same_origin():
     async with shop() as app:
@@ -247,6 +248,7 @@ def test_invalid_prefix_or_origin_is_rejected(options):
         make_app(InventoryClient("shop"), **options)
 
 
+@pytest.mark.slow
 @on_sockets
 async def test_shutdown_ends_an_open_stream_cleanly(caplog):
     async with shop() as app, AsyncExitStack() as stack:

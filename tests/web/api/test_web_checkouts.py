@@ -268,6 +268,7 @@ async def test_other_requests_are_served_between_the_parcels_of_one(call, client
     assert shipped < 20
 
 
+@pytest.mark.slow
 async def test_warnings_that_do_not_fit_the_headers_are_logged(call, caplog, monkeypatch):
     monkeypatch.setattr(checkouts, "_WARNING_BYTES", 10)
     await call("PUT", ORDER, placed(2))

@@ -70,6 +70,7 @@ async def test_document_has_the_forms_that_generators_need():
     assert body["schema"]["format"] == "binary"
 
 
+@pytest.mark.slow
 async def test_import_of_counts_names_the_missing_parameter(call):
     assert "`count=ID`" in (await call("POST", "/imports/count", body=b"MUG\n")).json["detail"]
 
@@ -105,6 +106,7 @@ async def test_switch_route_changes_the_election(call):
     assert (await call("POST", "/cluster/switch", {})).status == 400
 
 
+@pytest.mark.slow
 async def test_error_lists_every_unknown_sku(call):
     odd = "it's \"B\\"
     lines = {"A": 1, "MUG": 1, odd: 1}
@@ -125,6 +127,7 @@ async def test_error_lists_every_unknown_sku(call):
         assert (rejected.code, rejected.json["skus"]) == ("unknown_item", skus), request
 
 
+@pytest.mark.slow
 async def test_error_names_the_first_unknown_sku_without_the_right_to_read():
     key = new_key()
     till = make_credential(key, make_claims("till", "sell"))
@@ -162,6 +165,7 @@ async def test_openapi_lists_differs_only_by_omitting_the_map_form_of_lines(call
             assert after == before | as_list
 
 
+@pytest.mark.slow
 async def test_openapi_lists_needs_no_credential(call):
     assert (await call("GET", "/items", host="other.example")).status == 421
     assert (await call("GET", "/openapi-lists.json", host="other.example")).status == 200

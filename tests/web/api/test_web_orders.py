@@ -147,12 +147,14 @@ async def test_amendment_with_an_outdated_etag_or_version_is_rejected(call):
     assert (await till("POST", AMEND, mugs(5), if_match=done.headers["etag"])).status == 200
 
 
+@pytest.mark.slow
 async def test_reservation_etag_changes_when_it_expires(call):
     tag = (await call("POST", "/reservations", mugs(3, ttl=1))).headers["etag"]
     await anyio.sleep(3)
     assert (await call("GET", "/reservations/1", if_none_match=tag)).json["state"] == "expired"
 
 
+@pytest.mark.slow
 async def test_order_is_taken_from_the_listed_locations(call):
     assert (await call("GET", "/available/MUG?keep=2")).json["available"] == 21
     assert (await call("GET", "/available/MUG?keep=2&location=back")).json["available"] == 13
@@ -206,6 +208,7 @@ async def test_backorder_waits_until_the_watch_reports_its_goods(call):
     assert (await call("POST", "/reservations/1/commit")).json["state"] == "committed"
 
 
+@pytest.mark.slow
 async def test_late_movement_is_already_counted_unless_the_rule_is_turned_off(call):
     counted = await call("PUT", "/levels/MUG", {"on_hand": 8, "force": True, "reason": "count"})
     earlier = datetime.fromisoformat(counted.json["at"]) - timedelta(hours=1)
@@ -238,6 +241,7 @@ async def test_stocktake_lines_can_be_added_to_removed_and_superseded(call):
     assert (await call("POST", "/counts/1/apply")).json["superseded"] == [line]
 
 
+@pytest.mark.slow
 async def test_uncounted_since_takes_only_a_time(call):
     await call("POST", "/counts")
     await call("POST", "/counts")
@@ -246,6 +250,7 @@ async def test_uncounted_since_takes_only_a_time(call):
     assert "time" in (await call("GET", "/counts/2/uncounted?since=5")).json["detail"]
 
 
+@pytest.mark.slow
 async def test_uncounted_levels_are_paginated(call):
     await call("PUT", "/items/CUP", {})
     await call("POST", "/receive", {"lines": {"CUP": 1}})
@@ -284,6 +289,7 @@ async def test_stock_and_ledger_can_be_read_at_a_seq_or_time(call):
         assert [json.loads(row)["on_hand"] for row in rows] == [15, 7]
 
 
+@pytest.mark.slow
 async def test_execute_accepts_the_operations_of_an_order(call):
     sale = (await call("POST", "/purchase", mugs(2))).json["seq"]
     ops = [
@@ -339,6 +345,7 @@ def test_openapi_document_offers_if_match_only_where_a_reservation_supports_it()
     assert conditional == {("get", "/reservations/{id}"), ("post", "/reservations/{id}/amend")}
 
 
+@pytest.mark.slow
 async def test_replay_of_a_released_reservation_has_a_warning_header(call):
     order = {"lines": {"MUG": 1}}
     await call("POST", "/reservations", order, idempotency_key="order")
@@ -347,6 +354,7 @@ async def test_replay_of_a_released_reservation_has_a_warning_header(call):
     assert "no units are reserved" in again.headers["distinv-warning"]
 
 
+@pytest.mark.slow
 async def test_problem_names_the_open_orders_that_prevent_an_adjustment(call):
     await call("POST", "/reservations", {"lines": {"MUG": 7}})
     loss = {"lines": {"MUG": -6}}
@@ -354,6 +362,7 @@ async def test_problem_names_the_open_orders_that_prevent_an_adjustment(call):
         assert b"10 to 4, because open orders have 7" in (await call("POST", path, body)).body
 
 
+@pytest.mark.slow
 async def test_replayed_execute_warns_of_a_released_reservation(call):
     order = {"ops": [{"op": "reserve", "lines": {"MUG": 1}}]}
     await call("POST", "/execute", order, idempotency_key="order")
@@ -372,6 +381,7 @@ async def test_doubtful_reversal_has_a_warning_header(call, path, verb):
     assert f"did not {verb} 'MUG'" in reversal.headers["distinv-warning"]
 
 
+@pytest.mark.slow
 async def test_doubtful_reversal_in_an_execute_has_a_warning_header(call):
     delivery = await call("POST", "/receive", mugs(1))
     await call("PUT", "/levels/MUG", {"on_hand": 5, "force": True, "reason": "count"})

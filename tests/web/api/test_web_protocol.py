@@ -67,17 +67,20 @@ async def test_command_is_not_run_if_the_request_body_is_malformed(call):
     assert await last_seq(call) == before
 
 
+@pytest.mark.slow
 async def test_request_succeeds_even_if_garbage_follows_it(call):
     async with served(call.app) as port:
         assert statuses(await exchange(port, PUT + SIZED + BODY + b"garbage")) == [200]
 
 
+@pytest.mark.slow
 async def test_trailers_are_not_treated_as_headers(call):
     async with served(call.app) as port:
         await exchange(port, PUT + CHUNKED + CHUNK + b"0\r\nIdempotency-Key: a\r\n\r\n" + LAST)
     assert (await call("GET", "/outcomes/a")).json["outcome"] == "none"
 
 
+@pytest.mark.slow
 async def test_oversized_content_length_is_rejected_before_100_continue(call):
     async with served(call.app) as port:
         for path in b"/ship", b"/imports/receive":
@@ -101,6 +104,7 @@ async def test_headers_are_limited_in_size(call):
         assert statuses(await exchange(port, allowed * 3 + LAST)) == [200] * 4
 
 
+@pytest.mark.slow
 async def test_connection_is_closed_if_headers_arrive_too_slowly(call, monkeypatch):
     monkeypatch.setattr(protocol, "HEAD_TIMEOUT_S", 0.05)
     async with served(call.app) as port:

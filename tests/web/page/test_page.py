@@ -331,6 +331,7 @@ async def test_invalid_time_of_a_count_records_nothing(shop):
     assert (await shop.client.get_count(1)).lines == ()
 
 
+@pytest.mark.slow
 async def test_count_before_a_change_of_unit_is_rejected_in_german(shop):
     await shop.client.ship({"MUG": 5})
     await shop.client.put_item("MUG", unit="box")
@@ -339,6 +340,7 @@ async def test_count_before_a_change_of_unit_is_rejected_in_german(shop):
     assert "Zählen Sie erneut" in answer.body.decode()
 
 
+@pytest.mark.slow
 async def test_http_api_takes_the_time_of_a_count(shop):
     async def send(method, path, hour, **body):
         data = json.dumps({**body, "occurred_at": at_hour(hour).isoformat()}).encode()

@@ -163,6 +163,7 @@ def shown_texts(path, kind):
     return texts
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["items", "set", "receive", "adjust", "orders"])
 @pytest.mark.parametrize(
     "content",

@@ -383,6 +383,7 @@ async def test_scan_keeps_a_count_that_another_process_adds_meanwhile(shop, monk
     assert await counted(shop) == {"MUG": -3}
 
 
+@pytest.mark.slow
 async def test_scans_count_once_on_servers_that_cannot_add(shop, monkeypatch):
     await shop.client.open_count()
     record = type(shop.client).record_count

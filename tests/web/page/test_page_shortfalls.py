@@ -189,6 +189,7 @@ async def test_count_sheet_with_a_negative_quantity_can_be_filled_in(page, tmp_p
     assert await page.mugs() == 3
 
 
+@pytest.mark.slow
 async def test_change_of_a_shortfall_is_no_movement_for_a_queued_count(page):
     entries = await moved_since(page, "MUG", "main", datetime(2020, 1, 1, tzinfo=UTC))
     assert [entry.delta for entry in entries] == [2, -7]

@@ -18,6 +18,7 @@ def anyio_backend():
     return jumping_clock()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("is_up", "status"), [(True, 200), (False, 503)])
 async def test_first_request_waits_for_the_stock(is_up, status):
     async with MemoryCluster(1) as cluster:

@@ -12,7 +12,7 @@ from distinv.errors import OutcomeUnknown
 from distinv.files.booking import batches
 from distinv.testing import MemoryCluster, jumping_clock
 
-pytestmark = pytest.mark.anyio
+pytestmark = [pytest.mark.anyio, pytest.mark.slow]
 
 NOW = datetime.now().astimezone()
 QUESTION = "differ from the time that you entered"
@@ -55,7 +55,6 @@ async def mugs(client):
     return (await client.level("MUG")).on_hand
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("kind", "shelf"), [("orders", 27), ("receive", 33)])
 async def test_typed_time_asks_before_it_replaces_the_files_dates(client, tab, kind, shelf):
     file = f"order,sku,quantity,Date\nA,MUG,2,{typed(100)}\nB,MUG,3,{typed(10)}\n"
@@ -65,7 +64,6 @@ async def test_typed_time_asks_before_it_replaces_the_files_dates(client, tab, k
     assert await mugs(client) == shelf
 
 
-@pytest.mark.slow
 async def test_choice_of_the_typed_time_holds_for_one_file(client, tab):
     for quantity in 2, 3:
         file = f"sku,quantity,Date\nMUG,{quantity},{ago(100).date()}\n"
@@ -75,14 +73,12 @@ async def test_choice_of_the_typed_time_holds_for_one_file(client, tab):
     assert await mugs(client) == 35
 
 
-@pytest.mark.slow
 async def test_typed_time_on_the_files_day_needs_no_question(client, tab):
     await preview(tab, f"sku,quantity,Date\nMUG,2,{ago(5).date()}\n", "receive", typed(5))
     await tab.form("book").submit(tab)
     assert await mugs(client) == 32
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("button", "shelf"), [({}, 30), ({"as_new": "yes"}, 37)])
 async def test_only_completing_an_upload_takes_its_earlier_time(
     client, tab, monkeypatch, button, shelf
