@@ -63,6 +63,8 @@ class HttpProtocol(HttpToolsProtocol):
     _in_body = False
     _is_broken = False
     """Whether an invalid request was received, after which all input is discarded."""
+    _head_error: RequestError | None = None
+    """Why a request head was rejected. The parser replaces the exceptions of its callbacks."""
     _head_timer: asyncio.TimerHandle | None = None
 
     def connection_made(self, transport: Any) -> None:
@@ -103,8 +105,8 @@ class HttpProtocol(HttpToolsProtocol):
                 data = self._head_without_upgrade() + data[upgrade.args[0] :]
                 self.parser = httptools.HttpRequestParser(self)
             except httptools.HttpParserError as error:
-                if isinstance(error.__context__, RequestError):
-                    raise error.__context__ from None
+                if self._head_error is not None:
+                    raise self._head_error from None
                 raise RequestError(
                     400, "invalid_request", f"Invalid HTTP request: {error}."
                 ) from None
@@ -121,10 +123,12 @@ class HttpProtocol(HttpToolsProtocol):
     def on_headers_complete(self) -> None:
         size = len(self.url) + sum([len(name) + len(value) + 4 for name, value in self.headers])
         if size > HEAD_BYTES_MAX:
-            raise _head_too_large()
+            self._head_error = _head_too_large()
+        elif self.parser.get_method() == b"CONNECT":
+            self._head_error = RequestError(501, "method_not_allowed", "CONNECT is not supported.")
+        if self._head_error is not None:
+            raise self._head_error
         if self.parser.should_upgrade():
-            if self.parser.get_method() == b"CONNECT":
-                raise RequestError(501, "method_not_allowed", "CONNECT is not supported.")
             return
         super().on_headers_complete()
         self._stop_head_timer()

@@ -67,12 +67,17 @@ class Interrupter:
             if unraisable.exc_type is not KeyboardInterrupt:  # Python ignores it in a finalizer.
                 old_hook(unraisable)
 
+        def isolated() -> Iterator[object]:
+            # If a trace function raises within an `except` block, Python can leave that block's
+            # exception active. A generator has its own exception state, which ends with it.
+            yield work()
+
         old_trace = sys.gettrace()
         old_hook = sys.unraisablehook
         sys.unraisablehook = report
         sys.settrace(trace)
         try:
-            work()
+            list(isolated())
         except KeyboardInterrupt as error:
             self.errors.append(error)
         finally:
@@ -86,6 +91,7 @@ def interrupter(request: pytest.FixtureRequest) -> Iterator[Interrupter]:
     interrupter = Interrupter(request.param)
     yield interrupter
     assert interrupter.errors
+    assert sys.exception() is None
     interrupter.errors.clear()
     gc.collect()  # Later tests do not ignore the warnings.
 

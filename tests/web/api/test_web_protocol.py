@@ -105,6 +105,23 @@ async def test_headers_are_limited_in_size(call):
 
 
 @pytest.mark.slow
+async def test_rejection_keeps_its_status_if_the_server_runs_in_an_except_block(call, monkeypatch):
+    receive = protocol.HttpProtocol.data_received
+
+    def receive_in_except_block(self, data):
+        try:
+            raise LookupError
+        except LookupError:
+            receive(self, data)
+
+    monkeypatch.setattr(protocol.HttpProtocol, "data_received", receive_in_except_block)
+    too_large = GET + b"X-Big: " + b"a" * protocol.HEAD_BYTES_MAX + b"\r\n\r\n"
+    async with served(call.app) as port:
+        assert statuses(await exchange(port, too_large)) == [431]
+        assert statuses(await exchange(port, b"CONNECT localhost:1 HTTP/1.1\r\n\r\n")) == [501]
+
+
+@pytest.mark.slow
 async def test_connection_is_closed_if_headers_arrive_too_slowly(call, monkeypatch):
     monkeypatch.setattr(protocol, "HEAD_TIMEOUT_S", 0.05)
     async with served(call.app) as port:
