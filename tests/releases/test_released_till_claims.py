@@ -14,9 +14,9 @@ from released import RELEASES, extract
 from released_till_shop import CASES
 from support.polling import eventually
 from support.till_shop import DAY, Killed, TillShop
+from support.upgradable_servers import UpgradableServers
 
 from distinv import Till
-from distinv.testing.processes import ServerProcesses
 
 pytestmark = pytest.mark.slow
 
@@ -102,17 +102,8 @@ def test_claims_stay_until_the_goods_or_the_upgrade_arrive(shop):
 @pytest.mark.anyio
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])
 async def test_till_keeps_booking_while_its_servers_are_upgraded(release, tmp_path):
-    today = {}
-
-    class OldServers(ServerProcesses):
-        async def _launch(self):
-            for server in self.servers:
-                today[server.name] = server._env
-                server._env = server._env | {"PYTHONPATH": str(release)}
-            await super()._launch()
-
     async with (
-        OldServers(3, program=("-P", "-m", "distinv")) as servers,
+        UpgradableServers(release) as servers,
         servers.client(timeout=60) as client,
         Till(client, "till-7", journal=tmp_path / "till.db", background=False) as till,
     ):
@@ -129,8 +120,6 @@ async def test_till_keeps_booking_while_its_servers_are_upgraded(release, tmp_pa
             assert {receipt.waits_for for receipt in await till.unbooked()} == {"stock"}
             assert await client.available("MUG") == 10 - number
             await server.stop()
-            server._env = today[server.name]
-            await server.start()
-            await servers.wait_converged()
+            await servers.start_upgraded(server)
         await eventually(till.sync, 90, every_s=0.2)
         assert (await client.level("BAG")).shortfall == 3

@@ -15,6 +15,7 @@ from anyio.streams.buffered import BufferedByteReceiveStream
 from released import RELEASES, extract
 from support.polling import eventually
 from support.random_commands import OPENING, RandomCommands
+from support.upgradable_servers import UpgradableServers
 
 import distinv
 from distinv import calls
@@ -292,15 +293,6 @@ async def test_old_client_cannot_archive_shortfalls(client, old, tmp_path):
 @since_protocol(7)
 @pytest.mark.parametrize("log", [None, "postgresql"])
 async def test_movement_that_has_happened_waits_for_the_last_upgrade(release, log):
-    today = {}
-
-    class OldServers(ServerProcesses):
-        async def _launch(self):
-            for server in self.servers:
-                today[server.name] = server._env
-                server._env = server._env | {"PYTHONPATH": str(release)}
-            await super()._launch()
-
     async def check_equal_stores():
         assert len({status.state_digest for status in await servers.wait_converged()}) == 1
 
@@ -317,7 +309,7 @@ async def test_movement_that_has_happened_waits_for_the_last_upgrade(release, lo
             if not is_installed(log):
                 pytest.skip(f"{log} is not installed")
             url = (await stack.enter_async_context(log_service(log, nodes=1))).url
-        servers = OldServers(3, program=("-P", "-m", "distinv"), log=url)
+        servers = UpgradableServers(release, log=url)
         await stack.enter_async_context(servers)
         client = await stack.enter_async_context(servers.client())
         await client.execute([OPENING])
@@ -327,8 +319,7 @@ async def test_movement_that_has_happened_waits_for_the_last_upgrade(release, lo
                     await client.transfer_leadership(server.name, timeout=60)
                 await check_refusal(client)
             await upgraded.stop()
-            upgraded._env = today[upgraded.name]
-            await upgraded.start()
+            await servers.start_upgraded(upgraded)
             await check_equal_stores()
 
         async def is_accepted():
