@@ -10,7 +10,9 @@ import csv
 import json
 import sys
 from datetime import datetime
+from itertools import count
 from pathlib import Path
+from unittest.mock import patch
 
 import anyio
 
@@ -47,6 +49,28 @@ async def report(client, dated_by, since=None, until=None):
         options["until"] = datetime.fromisoformat(until)
     await client.export("report.csv", what="report", **options)
     return read_report(Path("report.csv"))
+
+
+async def paused_report(client, until, number):
+    """Report by event date, but wait for a line of input before the query with this number."""
+    from distinv.api.backend import backend_of
+
+    backend = type(backend_of(client))
+    query = backend.query
+    numbers = count(1)
+
+    async def pausing_query(*arguments):
+        if next(numbers) == number:
+            print(json.dumps("paused"), flush=True)
+            await anyio.to_thread.run_sync(sys.stdin.readline)
+        return await query(*arguments)
+
+    with patch.object(backend, "query", pausing_query):
+        return await report(client, "event", None, until)
+
+
+async def export_levels(client, at):
+    await client.export("levels.csv", what="levels", at=at)
 
 
 async def begin_report(client, until):

@@ -252,6 +252,33 @@ async def test_old_report_never_subtracts_a_counted_sale_twice(client, old, is_a
 
 
 @since_protocol(7)
+@pytest.mark.parametrize("is_short", [True, False])
+async def test_old_report_is_right_or_refused_if_its_server_restarts(
+    servers, client, old, is_short
+):
+    until = (await client.set_on_hand("A", 2, force=True, reason="count")).at.isoformat()
+    await client.ship({"A": 7 if is_short else 1}, happened=is_short)
+    for query_number in range(2, 6):
+        assert await old("paused_report", until, query_number) == "paused"
+        await servers.servers[0].stop()
+        await servers.servers[0].start()
+        report = await old("continue")
+        if is_short:
+            assert str(report).startswith("Rejected"), query_number
+        else:
+            assert report["A"]["closing"] == 8
+    assert (await old("report", "booking", None, until))["A"]["closing"] == 8
+
+
+@since_protocol(7)
+async def test_old_watch_and_export_are_not_taken_for_an_interrupted_report(client, old):
+    count = await client.set_on_hand("A", 6, force=True, reason="count")
+    sale = await client.ship({"A": 9}, happened=True)
+    assert len(await old("changes", count.seq, sale.seq)) == 1
+    assert await old("export_levels", count.seq) is None
+
+
+@since_protocol(7)
 async def test_old_watch_resumes_during_a_report(client, old):
     count = await client.set_on_hand("A", 6, force=True, reason="count")
     sale = await client.ship({"A": 9}, happened=True)

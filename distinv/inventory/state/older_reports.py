@@ -7,11 +7,14 @@ No translation avoids that, because the client's watches read the same entries a
 
 The client computes the report itself, so the server recognizes it by its queries:
 
-1. It asks for the seq at the period's end, if there is one, and then for the seq at its start.
+1. It asks for the latest seq, the seq at the period's end, if there is one, and that at its start.
    Without a start, it asks for seq 0.
 2. By event date and with a start, it asks for the time 0, to learn whether anything is archived.
 3. It reads the history. By booking date, it stops at the period's end.
-4. It lists all levels.
+4. It asks for the latest seq again, and then lists all levels.
+
+After a failover or a restart, a server has missed the first steps. It then knows neither the period
+nor the kind of date, so it refuses the last step if any choice of them could be wrong.
 """
 
 from __future__ import annotations
@@ -49,6 +52,8 @@ _REFUSAL = (
     "this client could put movements that were booked with `happened` into the wrong period; "
     "report by booking date, or use distinv 0.8 or later"
 )
+_INTERRUPTED = "the server changed or restarted during the report; run it again"
+_LATEST_SEQ = HistoryQuery(None, 1)
 _NO_LEVELS = LevelListQuery("\U0010fffd", None, None, None, 1)
 _ALL_LEVELS = LevelListQuery("", None, None, None, LIMITS.page_rows)
 _FIRST_TIME = Moment(0, is_time=True)
@@ -99,16 +104,44 @@ class _Report:
                     self.may_be_wrong = True
 
 
+@define
+class _Arrival:
+    """Recognizes a report that a client began before it came to this server."""
+
+    may_be_in_report: bool
+    has_new_rows: bool = False
+    last_query: Query | None = None
+
+    def must_refuse(self, tables: Tables, query: Query, result: QueryResult | None) -> bool:
+        if type(query) is PastLevelListQuery and query.listing == _NO_LEVELS:
+            self.may_be_in_report = False  # The pages were a watch's, and an export begins now.
+        if not self.may_be_in_report:
+            return False
+        if self.last_query == _LATEST_SEQ:
+            self.may_be_in_report = False
+            return query == _ALL_LEVELS and (self.has_new_rows or _may_misdate(tables, ()))
+        if isinstance(result, History):
+            self.has_new_rows |= any(may_be_new(row.body) for row in result.rows)
+        self.last_query = query
+        return False
+
+
 class OlderReports:
     """The reports that older clients are reading from this server."""
 
     def __init__(self) -> None:
         self._reports: dict[NodeId, _Report] = {}
+        self._arrivals: dict[NodeId, _Arrival] = {}
 
     def checked(
         self, tables: Tables, client: NodeId, query: Query, result: QueryResult | None
     ) -> QueryResult | None:
         """Return the result to send instead. A result of None is deferred, and stays so."""
+        if type(query) is HistoryQuery and client not in self._arrivals:
+            self._on_first_history(client, query)
+        arrival = self._arrivals.get(client)
+        if arrival is not None and arrival.must_refuse(tables, query, result):
+            return Failure(tables.database.state.seq, VersionMismatch.code, _INTERRUPTED)
         if query == _ALL_LEVELS:
             self._reports.pop(client, None)
         elif type(query) is PastLevelListQuery and query.listing == _NO_LEVELS:
@@ -117,6 +150,14 @@ class OlderReports:
         elif type(query) is HistoryQuery and isinstance(result, History):
             return self._on_history(tables, client, query, result)
         return result
+
+    def _on_first_history(self, client: NodeId, query: HistoryQuery) -> None:
+        if query.after is not None and query.limit > 1:
+            self._arrivals[client] = _Arrival(may_be_in_report=True)
+        elif query == _LATEST_SEQ:
+            self._arrivals[client] = _Arrival(may_be_in_report=False)
+        if len(self._arrivals) > _CLIENTS_MAX:
+            del self._arrivals[next(iter(self._arrivals))]
 
     def _on_moment(
         self, tables: Tables, client: NodeId, moment: Moment, result: QueryResult
