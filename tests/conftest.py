@@ -86,10 +86,13 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 @pytest.hookimpl(optionalhook=True, wrapper=True)
-def pytest_xdist_auto_num_workers() -> Generator[None, int, int]:
-    """Add one worker to `-n auto`, because many tests wait for their servers."""
+def pytest_xdist_auto_num_workers(config: pytest.Config) -> Generator[None, int, int]:
+    """Add one worker to `-n auto` for the slow tests, many of which wait for their servers."""
     cores = yield
-    return cores if "PYTEST_XDIST_AUTO_NUM_WORKERS" in os.environ else cores + 1
+    is_quick = config.option.markexpr == "not slow" and not config.option.all
+    if is_quick or "PYTEST_XDIST_AUTO_NUM_WORKERS" in os.environ:
+        return cores
+    return cores + 1
 
 
 @pytest.hookimpl(wrapper=True)

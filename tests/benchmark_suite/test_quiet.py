@@ -43,6 +43,7 @@ def test_part_and_each_turn_wait_until_the_machine_is_quiet(run):
     assert quiet.warning(found) == ""
 
 
+@pytest.mark.slow
 def test_waits_share_one_limit_and_a_busy_machine_marks_the_result(run, capsys):
     results = run([90, 0, 90, 80, 70], wait_s=2 * quiet.SAMPLE_S)
     mark = "Unreliable: the machine was busy at 2 of 3 checks, with up to 80% of its cores in use."

@@ -46,6 +46,7 @@ def cancelled(number):
     return OrderStatus("cancelled")
 
 
+@pytest.mark.slow
 def test_reserve_replaces_the_basket(store, checkout):
     for units in 0, 5, 5, 2, 4, 1, 0, 3:
         checkout.reserve(1, {"MUG": units})

@@ -60,6 +60,7 @@ def test_help_lists_each_command_once_under_a_heading(distinv: CommandLine) -> N
     assert sorted(listed) == sorted(commands)
 
 
+@pytest.mark.slow
 def test_every_argument_has_help() -> None:
     assert [(command, action.dest) for command, action in arguments() if not action.help] == []
 

@@ -54,6 +54,7 @@ def parsers_under(parser: argparse.ArgumentParser) -> Iterable[argparse.Argument
                 yield from parsers_under(each)
 
 
+@pytest.mark.slow
 def test_every_command_with_discovery_has_the_option() -> None:
     options = [each._option_string_actions for each in parsers_under(make_parser())]
     connecting = [each for each in options if "--discovery" in each]

@@ -78,6 +78,7 @@ def test_systemd_accepts_the_unit(name, tmp_path):
     assert name not in check("systemd-analyze", "verify", tmp_path / name)
 
 
+@pytest.mark.slow
 def test_prometheus_accepts_alerts_and_dashboard_queries(tmp_path):
     dashboard = (DEPLOY / "dashboard.json").read_text().replace("$__rate_interval", "1m")
     queries = [
@@ -90,6 +91,7 @@ def test_prometheus_accepts_alerts_and_dashboard_queries(tmp_path):
     )
 
 
+@pytest.mark.slow
 @pytest.mark.anyio
 async def test_docs_alerts_and_dashboard_all_match_the_exported_metrics():
     metrics = ServerMetrics()

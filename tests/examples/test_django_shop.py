@@ -224,6 +224,7 @@ def test_reconciler_finishes_for_a_killed_worker_and_a_killed_reconciler(store, 
     assert state() == outcome
 
 
+@pytest.mark.slow
 def test_retry_after_a_payment_timeout_does_not_pay_again(store):
     assert [pay("timeout", {"MUG": 1}), pay("ok", {"MUG": 1})] == [504, 200]
 
@@ -352,6 +353,7 @@ def test_sellable_units_of_a_basket_include_those_of_its_failed_attempt(store):
         assert response.json() == {"MUG": 3, "VASE": vases}
 
 
+@pytest.mark.slow
 def test_retry_with_another_total_is_not_confirmed(store):
     assert pay("timeout") == 504
     with patch.object(checkout, "PRICE_CENTS", 4500):

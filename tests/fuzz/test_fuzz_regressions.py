@@ -405,6 +405,7 @@ def watched(*effects: Effect) -> list[Change | Progress]:
     return list(Watch(after=0).read(queries.History(1, 7, 0, (1, 0), (row,))))
 
 
+@pytest.mark.slow
 def test_rejected_ballot_cannot_make_the_leader_raise_its_term_too_far() -> None:
     """Regression: the leader jumped one term further than its followers would accept."""
     scenario = Scenario(LEADER)
@@ -414,6 +415,7 @@ def test_rejected_ballot_cannot_make_the_leader_raise_its_term_too_far() -> None
     assert scenario.node.promised.term == ballot.term + TERM_JUMP_MAX
 
 
+@pytest.mark.slow
 def test_term_increase_is_limited_separately_for_each_message_in_a_datagram() -> None:
     """Regression: the fuzzer reported two legal term increases in one datagram as a failure."""
     scenario = Scenario(FOLLOWER)

@@ -322,6 +322,7 @@ def test_replaying_a_directory_is_a_usage_error(
     assert f"cannot read {tmp_path}: Is a directory" in capsys.readouterr().err
 
 
+@pytest.mark.slow
 def test_replay_runs_the_inputs_of_a_reproducer(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

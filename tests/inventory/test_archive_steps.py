@@ -42,6 +42,7 @@ def test_each_step_follows_a_pause():
     assert shop.machine.due_us is None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("step_lines", "commands"), [(3, 1), (4, 2), (6, 2), (7, 3)])
 def test_step_ends_with_the_command_that_uses_up_its_lines(step_lines, commands):
     shop = History()

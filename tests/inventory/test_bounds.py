@@ -140,6 +140,7 @@ def test_largest_reorder_point_survives_a_snapshot() -> None:
     assert snapshot.head.voters == VOTERS
 
 
+@pytest.mark.slow
 def test_apply_count_rejects_lines_counted_in_another_scale(shop: CheckedStore) -> None:
     count = shop.open_count()
     shop.record_count(count, {"C": 5})

@@ -348,6 +348,7 @@ async def test_store_opens_with_a_limit_that_acts_like_its_default(
         assert not await CASES[name].probe(shop, default + 1)
 
 
+@pytest.mark.slow
 async def test_server_starts_with_an_option_without_effect_and_says_so(
     caplog: pytest.LogCaptureFixture,
 ) -> None:

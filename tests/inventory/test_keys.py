@@ -74,6 +74,7 @@ def test_batch_of_mixed_operations_is_applied_only_once_per_key(shop: CheckedSto
     assert shop.execute(ops, idempotency_key="k") == evolve(first, replayed=True)
 
 
+@pytest.mark.slow
 def test_keys_are_limited_and_never_evicted_early() -> None:
     with CheckedStore(limits=Limits(keys_max=2)) as store:
         store.put_item("A")

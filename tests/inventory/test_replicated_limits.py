@@ -64,6 +64,7 @@ def test_validated_command_obeys_limits_lowered_earlier_in_its_entry(change: Log
     assert follower.state_digest() == log.machine.state_digest()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("protocol", "validated", "checks"), [(4, True, 0), (4, False, 1), (3, True, 1)]
 )

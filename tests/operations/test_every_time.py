@@ -186,6 +186,7 @@ async def test_http_caller_gets_the_warning_in_a_header(anyio_backend):
         assert "occurred_at" in response.headers.get("Distinv-Warning", ""), response.text
 
 
+@pytest.mark.slow
 @pytest.mark.anyio
 @pytest.mark.parametrize("anyio_backend", [jumping_clock("asyncio")])
 async def test_outage_after_the_command_does_not_hold_up_its_call(

@@ -31,6 +31,7 @@ async def test_uuid_means_its_string(partitioned: bool) -> None:
             assert list(await shop.list_reservations(reference=THREE)) == [cart]
 
 
+@pytest.mark.slow
 def test_uuid_is_an_import_id(tmp_path) -> None:
     (path := tmp_path / "delivery.csv").write_text("sku,quantity\nMUG,3\n")
     with InventoryStore() as store:

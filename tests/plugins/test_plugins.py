@@ -339,6 +339,7 @@ def test_installed_plugin_is_found_with_its_version(site: Path) -> None:
     assert "theirs" not in Plugins(installed=False).names("election")
 
 
+@pytest.mark.slow
 def test_plugin_installed_at_runtime_is_found(site: Path) -> None:
     os.utime(site, (0, 0))
     assert "late" not in Plugins().names("election")

@@ -142,6 +142,7 @@ def test_pinned_formats_are_those_of_the_released_source(
     assert json.loads(printed) == pinned(protocol), "never edit the file of a released protocol"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", PINNED)
 def test_released_structs_keep_their_tags_fields_and_defaults(protocol: int, today: dict) -> None:
     found = differences(pinned(protocol), today)

@@ -245,6 +245,7 @@ def tiny_disk(tmp_path: Path) -> Iterator[Path]:
     subprocess.run(["umount", str(path)], check=True)
 
 
+@pytest.mark.slow
 def test_journal_recovers_from_a_real_full_disk(tiny_disk: Path) -> None:
     segment_bytes = 4 * SMALL_SEGMENT
     storage = journal(tiny_disk, Files(), segment_bytes)

@@ -271,6 +271,7 @@ def test_lost_sector_before_torn_write_is_detected(tmp_path: Path) -> None:
     assert verdict(with_sector(torn, complete[0], bytes(SECTOR_BYTES))) == "corrupt"
 
 
+@pytest.mark.slow
 def test_misplaced_sector_is_detected(three_segments: dict[str, bytes]) -> None:
     places = written_sectors(three_segments)
     for where in places:

@@ -33,6 +33,7 @@ def append(journal: Journal, previous: Position, count: int, term: int = 1) -> l
     return entries
 
 
+@pytest.mark.slow
 def test_read_tail_omits_truncated_entries_in_all_segments(journal: Journal) -> None:
     log = append(journal, ORIGIN, 30)[:12]
     journal.commit([TruncateRecord(12)])

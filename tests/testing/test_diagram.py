@@ -145,6 +145,7 @@ def test_diagram_is_plain_svg_with_escaped_text(crash: Recording) -> None:
     assert not re.search(r"href|url\(|style=| on\w+=", picture.svg)
 
 
+@pytest.mark.slow
 def test_diagram_lines_stay_within_the_canvas(crash: Recording) -> None:
     root = ET.fromstring(picture_of(crash).svg)
     width, height = float(root.get("width", 0)), float(root.get("height", 0))
@@ -180,6 +181,7 @@ def test_diagram_of_a_failed_run_shows_its_end(
     assert draw(crash, "", None, failed=True).window.until_us == crash.ended_us
 
 
+@pytest.mark.slow
 def test_diagram_rejects_an_overfull_or_empty_window(
     crash: Recording, monkeypatch: pytest.MonkeyPatch
 ) -> None:

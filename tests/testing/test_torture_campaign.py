@@ -157,6 +157,7 @@ def test_empty_fault_list_is_a_usage_error(capsys: pytest.CaptureFixture[str]) -
         assert "--faults is empty; choose from leader_kill, kill" in printed["error"]["message"]
 
 
+@pytest.mark.slow
 def test_option_to_count_leader_kills_fails_if_that_fault_is_disabled(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
@@ -245,6 +246,7 @@ def test_unknown_torture_election_is_a_usage_error(capsys: pytest.CaptureFixture
     assert (status, printed["error"]["code"]) == (2, "plugin")
 
 
+@pytest.mark.slow
 def test_namespaces_campaign_is_skipped_without_root(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -267,6 +267,7 @@ def test_receipt_costs_at_most_three_requests_after_an_outage_and_a_restart(shop
 # --- changes that a waiting receipt must notice -----------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_approved", [False, True])
 def test_receipt_that_exceeded_a_limit_is_tried_again(shop, is_approved):
     shop.store.close()

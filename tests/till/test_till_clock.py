@@ -49,6 +49,7 @@ def till(shop, monkeypatch):
     return till
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("ahead", [-700 * DAY, -13 * HOUR, DAY])
 @pytest.mark.parametrize("restarts", [False, True])
 def test_receipt_is_dated_by_the_elapsed_time_including_sleep(shop, till, ahead, restarts):

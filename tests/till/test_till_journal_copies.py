@@ -154,6 +154,7 @@ def test_log_without_a_journal_is_kept(place, count_open, content):
     assert kept_beside(spare) == [b"receipts" * 100]
 
 
+@pytest.mark.slow
 def test_rollback_journal_is_applied_only_to_its_own_file(path, open_till, place, count_open):
     with open_till(path) as till:
         sell(till, [0])

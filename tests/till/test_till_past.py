@@ -39,6 +39,7 @@ def test_till_books_the_receipts_again_that_a_restore_has_lost(shop, till):
         assert (shop.on_hand(), shop.store.level("VASE").shortfall) == (6, 1)
 
 
+@pytest.mark.slow
 def test_till_recognizes_a_backup_from_before_its_first_start(shop, till):
     backup = shop.back_up()
     shop.stock(LAMP=1)
@@ -265,6 +266,7 @@ def test_repeated_receipt_is_found_deep_in_the_ledger(shop, till, monkeypatch, i
     assert (till.waiting(), shop.on_hand()) == ({}, 7)
 
 
+@pytest.mark.slow
 def test_older_journal_finds_a_repeated_receipt_in_a_new_inventory(shop, till):
     sell(till, 1, MUG=1)
     copy = till.restart()

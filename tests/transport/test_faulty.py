@@ -59,6 +59,7 @@ async def test_transport_without_faults_delivers_everything() -> None:
     assert await numbers_that_arrive(FaultSettings()) == list(range(COUNT))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("loss", [0.05, 0.3])
 async def test_datagrams_are_lost_independently_at_the_given_rate(loss: float) -> None:
     found = await numbers_that_arrive(FaultSettings(loss=loss, seed=1))

@@ -299,6 +299,7 @@ async def test_datagram_without_a_reply_is_confirmed_by_an_empty_frame() -> None
         assert await read_until(raw, greeting + frame(b"")) == greeting + frame(b"")
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("quick_ticks")
 async def test_slow_reader_gets_whole_datagrams_in_order_and_the_rest_is_dropped() -> None:
     async with rigged() as rig:

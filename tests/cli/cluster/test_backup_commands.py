@@ -143,6 +143,7 @@ def test_restore_rejects_bad_files_and_directories(
     assert not target.exists()
 
 
+@pytest.mark.slow
 def test_recover_without_force_warns_and_changes_nothing(
     node: Stopped, distinv: CommandLine, tmp_path: Path
 ) -> None:

@@ -130,6 +130,7 @@ def test_credential_cannot_be_used_to_create_credentials(
     assert "the cluster key that the servers use is required" in ran.err
 
 
+@pytest.mark.slow
 def test_credential_passed_as_a_path_is_not_echoed(
     shop: CommandLine, distinv: CommandLine, key: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:

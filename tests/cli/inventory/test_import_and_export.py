@@ -156,6 +156,7 @@ def test_export_writes_a_file_and_reports_its_seq_and_digest(
     assert shop("export", "-").status == 2
 
 
+@pytest.mark.slow
 def test_verify_passes_an_intact_store_and_fails_a_damaged_one(
     distinv: CommandLine, tmp_path: Path
 ) -> None:

@@ -64,6 +64,7 @@ def test_invalid_moment_is_reported(shop: CommandLine, at: str, text: str) -> No
     assert text in ran.err
 
 
+@pytest.mark.slow
 def test_report_of_one_day_includes_that_whole_day(shop: CommandLine, tmp_path: Path) -> None:
     stocked(shop, "report-1")
     sale = shop("ship", "report-1=3", "--json").json

@@ -171,6 +171,7 @@ async def test_asyncio_cancellation_propagates_unchanged_from_live_stock():
         assert await asyncio.create_task(cancelled_inside()) == ("Ctrl-C",)
 
 
+@pytest.mark.slow
 async def test_live_stock_wait_fails_when_client_is_closed():
     """This mirrors the blocking client, whose copy runs until the client is closed."""
     async with MemoryCluster(1) as shop, anyio.create_task_group() as group:

@@ -148,6 +148,7 @@ def test_import_books_a_return_after_a_mistaken_one_was_reversed(shop, units, re
         assert shop.stock() == [25 + units]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("other", "AB")
 def test_undo_leaves_a_returned_replacement_alone(shop, other):
     report = shop.load("orders", RETURNS, "7,A,5,0")
@@ -159,6 +160,7 @@ def test_undo_leaves_a_returned_replacement_alone(shop, other):
     assert sum(shop.stock("AB")) == 59
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(20))
 def test_import_and_undo_follow_chains_of_reversals(shop, seed):
     random = Random(seed)

@@ -156,6 +156,7 @@ def test_import_of_an_export_accepts_unusual_skus(shop: TextImporter, tmp_path: 
             assert copy.digest().value == shop.store.digest().value
 
 
+@pytest.mark.slow
 def test_export_resaved_by_a_spreadsheet_is_checked_for_typos(shop: TextImporter) -> None:
     shop.store.put_item("00417")
     shop.store.receive({"00417": 20})

@@ -259,6 +259,7 @@ def test_confirming_the_doubt_about_a_recognized_column_keeps_it_a_guess(run, ki
         assert layout.is_guess(f"columns.{doubt.subject}")
 
 
+@pytest.mark.slow
 def test_unknown_status_on_every_line_is_a_doubt(run):
     text = "SKU,Qty,Status / CUP,7,Zorp"
     (doubt,) = run("receive", text)[0].doubts

@@ -68,6 +68,7 @@ def test_preview_knows_that_an_increase_pays_off_first(load, removed, applied):
     assert load("adjust", *rows).applied == applied
 
 
+@pytest.mark.slow
 def test_orders_that_have_happened_are_recognized_and_can_be_cancelled(shop, load):
     shop.purchase({"MUG": 2}, reference="17", happened=True)
     headings = "reference,sku,quantity,status"
@@ -79,6 +80,7 @@ def test_orders_that_have_happened_are_recognized_and_can_be_cancelled(shop, loa
     assert net(shop) == -5
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("delivered", [2, 3, 10])
 def test_undo_takes_back_the_units_that_paid_off_a_shortfall(shop, load, delivered):
     rows = "sku,quantity", f"MUG,{delivered}"

@@ -219,6 +219,7 @@ def test_return_that_is_undone_after_its_sale_is_not_sold_again(shop: OrderImpor
     assert shop.sold()[0] == 3
 
 
+@pytest.mark.slow
 def test_total_of_a_grown_order_includes_a_separate_return(shop: OrderImportStore) -> None:
     for row in ("1,A,2,", "1-R,A,-1,", "1,A,3,1"):
         counts(shop.load(f"{PLAIN},returned_quantity", row, changed_orders="update"))
@@ -290,6 +291,7 @@ def test_reused_number_is_asked_about(shop: OrderImportStore, headings: str, row
     counts(shop.load(headings, second, **question.answers[-1].options))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("date", "back"), [("1_Mar_2026", 0), ("#N/A", 0), ("2026-03-09", 1)])
 def test_date_does_not_stop_a_later_export(shop: OrderImportStore, date: str, back: int) -> None:
     headings = f"{PLAIN},Date,returned_quantity"

@@ -172,6 +172,7 @@ def test_many_orders_are_compared_with_few_queries(shop: OrderImportStore) -> No
     assert len(queries) < 20
 
 
+@pytest.mark.slow
 def test_order_sold_by_another_program_is_replayed(shop: OrderImportStore) -> None:
     shop.put_location("back")
     shop.receive({"A": 5}, location="back", reference="2")
@@ -250,6 +251,7 @@ def test_number_that_is_written_differently_is_asked_about(
     assert counts(shop.load(PLAIN, f"{new},B,2")) == (1, 0, 0)
 
 
+@pytest.mark.slow
 def test_report_notes_an_order_that_is_not_sold_again(shop: OrderImportStore) -> None:
     for status in ("paid", "returned", "shipped"):
         notes = shop.load(STATUS, f"1,A,3,{status}").notes
@@ -437,6 +439,7 @@ def test_second_return_under_one_reference_is_asked_about(shop: OrderImportStore
     assert shop.load(f"{PLAIN},occurred_at", row).questions[0].kind == "changed_order"
 
 
+@pytest.mark.slow
 def test_return_goes_to_the_location_in_its_line(shop: OrderImportStore) -> None:
     shop.put_location("damaged", sellable=False)
     for _ in range(2):

@@ -294,6 +294,7 @@ def test_short_word_is_not_taken_for_western_text(tmp_path: Path, encoding: str,
         name_in(tmp_path, name, encoding)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["Süß", "AÇÃO", "Öl", "Ø 20", "£5", "Men’s", "a – b", "Œuf", "m²"])
 def test_one_western_word_is_enough(tmp_path: Path, name: str) -> None:
     assert name_in(tmp_path, name, "cp1252") == name

@@ -514,6 +514,7 @@ def test_sum_in_the_last_line_does_not_become_an_item(
     assert store.import_file(path, kind="set", layout=layout, create=True).applied == 3
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("step", [1, 10])
 def test_line_numbers_do_not_become_items(store: InventoryStore, tmp_path: Path, step: int) -> None:
     path = written(tmp_path, f"Artikel,Malli,Stock / {step},P-7,5 / {2 * step},P-9,6")

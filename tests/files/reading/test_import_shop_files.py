@@ -495,6 +495,7 @@ def test_columns_can_be_listed_when_there_are_no_headings(
 # --- repeated imports -------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_import_that_sets_stock_is_applied_again_on_rerun(
     goods: CheckedStore, tmp_path: Path
 ) -> None:

@@ -348,6 +348,7 @@ def test_return_from_before_a_count_is_not_restocked_twice(shop):
     assert (report.applied, shop.mugs) == (1, 17)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("cells", "shelf"), [({"returned_quantity": 2}, 17), ({"status": "returned"}, 20)]
 )

@@ -65,6 +65,7 @@ def test_reason_tells_whether_a_counted_sale_comes_back(stocked, reason, on_hand
     assert stocked.reverse(sale.seq, reason=reason).levels[0].on_hand == on_hand
 
 
+@pytest.mark.slow
 def test_rest_of_a_partly_returned_sale_comes_back_after_a_count(stocked: CheckedStore) -> None:
     sale = stocked.purchase({"MUG": 3})
     stocked.reverse(sale.seq, {"MUG": 1})
@@ -86,6 +87,7 @@ def test_key_distinguishes_a_fixed_location_from_a_choice(stocked: CheckedStore)
         stocked.ship(Line("MUG", 1, "main"), locations=["main"], idempotency_key="order")
 
 
+@pytest.mark.slow
 def test_warehouse_may_ship_its_own_part_of_a_split_order(stocked: CheckedStore) -> None:
     stocked.put_location("berlin")
     stocked.receive({"MUG": 5}, location="berlin")

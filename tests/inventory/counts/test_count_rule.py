@@ -197,6 +197,7 @@ def test_count_that_is_reversed_in_parts_never_happened(shop, count):
     assert mugs_in(shop) == 25
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("old", "seq"),
     [([], 3), ([calls.reverse(3, {"MUG": 3})], 3), ([calls.reverse(3), calls.reverse(4)], 5)],

@@ -227,6 +227,7 @@ def test_rejected_command_leaves_no_count_behind(shop: CheckedStore) -> None:
 # --- Mistaken entries -------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_reversing_a_mistake_from_before_a_count_leaves_on_hand(shop: CheckedStore) -> None:
     mistake = shop.receive({"A": 90})
     after(shop, hours=1)

@@ -21,6 +21,7 @@ from distinv.credentials import make_claims
 from distinv.inventory.protocol.commands import Command
 
 
+@pytest.mark.slow
 def test_cancelling_after_a_return_brings_back_only_the_rest(shop: CheckedStore) -> None:
     sale = shop.purchase({"A": 3, "B": 1}, reference="order-1")
     shop.reverse(sale.seq, {"A": 1})

@@ -56,6 +56,7 @@ def test_recount_replaces_the_earlier_line(shop: CheckedStore) -> None:
     assert shop.get_count(count).lines == (CountLine("A", 9, 9), CountLine("B", 4, 5))
 
 
+@pytest.mark.slow
 def test_stocktake_covers_only_its_own_location(shop: CheckedStore) -> None:
     shop.transfer({"A": 4}, "main", "back")
     count = shop.open_count(location="back")
@@ -74,6 +75,7 @@ def test_stocktake_covers_only_its_own_location(shop: CheckedStore) -> None:
 # --- counts below the reserved quantity -----------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_stocktake_cannot_go_below_the_committed_quantity(shop: CheckedStore) -> None:
     shop.commit(shop.reserve({"A": 6, "B": 1}))
     count = shop.open_count()

@@ -169,6 +169,7 @@ def test_file_of_another_history_is_rejected(shop: CheckedStore, fields: dict[st
     assert shop.machine.horizon.seq == 0
 
 
+@pytest.mark.slow
 def test_rejected_command_archives_nothing(shop: CheckedStore) -> None:
     shop.now.now_us += WEEK_US
     with pytest.raises(Rejected):

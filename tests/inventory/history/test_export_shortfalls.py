@@ -71,6 +71,7 @@ def test_import_of_an_export_warns_of_its_shortfalls(shop, tmp_path, caplog, nam
     assert "cannot book them" in caplog.text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_archived", [False, True])
 def test_reports_show_a_shortfall_in_every_period_until_it_is_paid_off(shop, rows, is_archived):
     sale_seq = shop.seq

@@ -175,6 +175,7 @@ def test_lost_index_rows_and_a_gap_prevent_no_reversal(history, unit, lost_rows,
     assert history.machine.problems() == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("history", [4], indirect=True)
 def test_standalone_command_takes_one_step_of_the_backfill(history, monkeypatch):
     monkeypatch.setattr(inheritance_index, "STEP_COST", 10)

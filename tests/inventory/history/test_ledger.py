@@ -88,6 +88,7 @@ def test_filtered_ledger_query_returns_exactly_the_matching_entries(
             assert found == expected
 
 
+@pytest.mark.slow
 def test_ledger_page_respects_its_limit_and_has_a_cursor() -> None:
     with filled() as store:
         page = store.ledger(limit=5)
@@ -99,6 +100,7 @@ def test_ledger_page_respects_its_limit_and_has_a_cursor() -> None:
         assert store.ledger(limit=len(whole)).next is None
 
 
+@pytest.mark.slow
 def test_reading_the_ledger_after_a_seq_skips_all_of_its_lines() -> None:
     with filled() as store:
         assert [entry.seq for entry in store.ledger(after=3, limit=1)] == [4]
@@ -126,6 +128,7 @@ def test_ledger_page_scans_a_bounded_number_of_rows() -> None:
                 assert all_pages(store, **options) == all_pages(unbounded, **options)
 
 
+@pytest.mark.slow
 def test_ledger_page_size_is_limited_in_bytes() -> None:
     with filled(Limits(page_bytes=1_000)) as store:
         assert 1 <= len(store.ledger(limit=1_000)) < 20

@@ -21,6 +21,7 @@ from distinv.inventory.protocol.outcomes import Accepted
 from distinv.runtime.maintenance.ledger_archive import read_ledger
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", [2, 3, 4, 5])
 @pytest.mark.parametrize(
     ("call", "cause"),
@@ -153,6 +154,7 @@ def test_only_the_first_subscriber_pays_for_facts(monkeypatch):
     assert to_json(watched(history)) == to_json(ledger(history)) == first
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", [4, 5])
 def test_frequent_reference_finds_later_undos(protocol):
     history = stocked(protocol)

@@ -43,6 +43,7 @@ STORIES = [
 """Each story, with the stock if its reason has its meaning, and if it is free text."""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("story", "meant", "_"), STORIES)
 @pytest.mark.parametrize("spell", [str.lower, str.title, str.upper])
 def test_reason_decides_the_stock_in_any_letter_case(story, meant, _, spell):

@@ -97,6 +97,7 @@ def test_adjust_with_returns_in_both_directions():
     assert to_json(watched(history)) == to_json(ledger(history))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", [4, 6])
 @pytest.mark.parametrize("reason", ["returned", "Returned", "correction", "cancelled"])
 @pytest.mark.parametrize("is_reversal", [True, False])

@@ -378,6 +378,7 @@ def test_paperwork_for_an_archived_year_changes_the_opening_stock(shop, report):
     assert report(shop, since=since) == expected
 
 
+@pytest.mark.slow
 def test_stock_that_only_the_archive_can_tell_is_refused(shop, report):
     shop.receive({"A": 100})
     counted_at = shop.wait(DAY_S)

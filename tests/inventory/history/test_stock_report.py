@@ -305,6 +305,7 @@ def test_unit_that_was_not_kept_is_not_guessed(shop, report):
         report(since=sale.seq, until=sale.seq)
 
 
+@pytest.mark.slow
 def test_period_can_start_and_end_on_either_side_of_a_restore(shop, report):
     shop.receive({"A": 5})
     between = shop.wait(10)
@@ -387,6 +388,7 @@ def test_movements_are_checked_against_the_closing_stock(shop, report):
         report()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("what", ["report", "levels"])
 def test_many_levels_are_not_searched_one_by_one(shop, tmp_path, what):
     lines = {f"S{number}": 1 for number in range(30)}

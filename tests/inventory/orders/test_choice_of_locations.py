@@ -107,6 +107,7 @@ def test_location_that_is_not_sellable_is_skipped(chain: CheckedStore, take: Any
         take({"A": 1}, locations=["berlin"])
 
 
+@pytest.mark.slow
 def test_available_leaves_the_safety_stock_of_each_level(chain: CheckedStore) -> None:
     assert [chain.available("A", locations=BOTH, keep=keep) for keep in (0, 2, 12)] == [25, 21, 3]
     assert chain.available("A", keep=2) == 29

@@ -86,6 +86,7 @@ def test_memo_without_an_id_needs_a_change_of_the_newest_reservation(log):
     assert memos(log) == {1: b"", 2: b"memo"}
 
 
+@pytest.mark.slow
 def test_sale_that_set_a_memo_can_be_returned(log):
     sale = log.run(calls.execute([with_memo(ORDER), calls.fulfill(1)]))
     (level,) = log.run(calls.reverse(sale.seq, {"MUG": 1}, location="main")).levels

@@ -87,6 +87,7 @@ def test_order_that_grows_beyond_the_stock_is_unchanged(shop: CheckedStore) -> N
     assert shop.get_reservation(order) == order
 
 
+@pytest.mark.slow
 def test_cancelling_a_partly_shipped_order_frees_the_rest(shop: CheckedStore) -> None:
     order = shop.reserve({"A": 10}, commit=True, reference="order-1")
     order = shop.fulfill(order, {"A": 7})
@@ -104,6 +105,7 @@ def test_expiry_frees_only_what_is_still_open(shop: CheckedStore) -> None:
     assert (order.state, order.fulfilled, figures(shop)) == ("expired", at_main(A=7), (3, 0, 0))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("rest", [None, {"A": 1, "B": 2}])
 def test_shipping_the_last_open_unit_fulfills_the_order(
     shop: CheckedStore, rest: dict[str, int] | None
@@ -155,6 +157,7 @@ def test_expired_order_cannot_be_changed(shop: CheckedStore, change: str) -> Non
         getattr(shop, change)(order, {"A": 1})
 
 
+@pytest.mark.slow
 def test_last_of_two_clerks_wins_unless_the_version_is_checked(shop: CheckedStore) -> None:
     seen = shop.reserve({"A": 2}, commit=True)
     shop.amend(seen, {"A": 5}, if_version=seen.version)

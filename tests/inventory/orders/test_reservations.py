@@ -34,6 +34,7 @@ def counts(store: CheckedStore, sku: str = "A") -> tuple[int, int, int, int]:
     return level.on_hand, level.reserved, level.committed, level.available
 
 
+@pytest.mark.slow
 def test_reserve_returns_lines_and_deadline(shop: CheckedStore) -> None:
     reservation = shop.reserve(
         [Line("A", 2), Line("B", 1), Line("A", 1)], ttl=60, reference="cart-1"
@@ -181,6 +182,7 @@ def test_release_is_idempotent(shop: CheckedStore) -> None:
     assert counts(shop) == (10, 0, 0, 10)
 
 
+@pytest.mark.slow
 def test_closed_or_unknown_reservation_rejects_commands(shop: CheckedStore) -> None:
     fulfilled = shop.fulfill(shop.reserve({"A": 3}))
     for command in (shop.commit, shop.fulfill, shop.extend, shop.release):

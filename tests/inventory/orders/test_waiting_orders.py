@@ -106,6 +106,7 @@ def test_backorder_is_committed_only_when_all_its_goods_are_there(shop: CheckedS
     assert shop.fulfill(shop.commit(order)).state == "fulfilled"
 
 
+@pytest.mark.slow
 def test_watch_reports_backorders_oldest_first(shop: CheckedStore) -> None:
     first, second, third = [shop.backorder({"C": quantity}).id for quantity in (2, 5, 1)]
     shop.receive({"C": 3})

@@ -29,6 +29,7 @@ def test_record_count_sums_lines_for_the_same_sku(shop: CheckedStore) -> None:
     assert (line.counted, line.expected) == (7, 10)
 
 
+@pytest.mark.slow
 def test_retry_may_reorder_or_merge_its_lines(shop: CheckedStore) -> None:
     """The payload hash must normalize the lines of `reserve` and `record_count` too.
 

@@ -126,6 +126,7 @@ def test_location_can_be_created_updated_and_deleted(store: CheckedStore) -> Non
     assert store.level("A", "back") == Level("A", "back", 3, version=store.seq)
 
 
+@pytest.mark.slow
 def test_number_of_locations_is_limited() -> None:
     with CheckedStore(limits=Limits(locations_max=2)) as store:
         store.put_location("one")

@@ -107,6 +107,7 @@ def test_reservation_that_changes_before_its_page_is_still_listed(store: Invento
     assert [row.id for row in rows] == [*range(2, 9)]
 
 
+@pytest.mark.slow
 def test_page_repr_says_when_more_follows(store: InventoryStore) -> None:
     assert repr(store.list_items(limit=7)).startswith("Page(<more may follow")
     assert repr(store.list_items()).startswith("Page(items=(Item(")

@@ -112,6 +112,7 @@ def test_overlapping_pages_do_not_hold_back_checkpoints_forever(log, monkeypatch
     assert checkpoint() == log.machine.position
 
 
+@pytest.mark.slow
 def test_deferred_page_stops_pausing_once_the_wal_is_too_large(log, monkeypatch):
     query = LONG["levels"]
     read = deferred(log, query)

@@ -145,6 +145,7 @@ def test_uncounted_since_omits_a_counted_level_that_is_short_again(short: Checke
     assert [level.sku for level in short.iter_uncounted(count, since=EPOCH)] == ["CUP", "MUG"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("step_rows", [1, 512])
 def test_digest_covers_shortfalls(short: CheckedStore, monkeypatch, step_rows: int) -> None:
     monkeypatch.setattr("distinv.inventory.state.digest._STEP_ROWS", step_rows)

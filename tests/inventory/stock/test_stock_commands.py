@@ -116,6 +116,7 @@ def test_ship_can_take_the_last_unit_but_no_more(shop: CheckedStore) -> None:
         shop.ship({"B": 1})
 
 
+@pytest.mark.slow
 def test_discontinued_item_can_be_sold_but_not_received(shop: CheckedStore) -> None:
     shop.put_item("A", discontinued=True)
     with pytest.raises(ItemDiscontinued):
@@ -217,6 +218,7 @@ def test_unknown_location_is_rejected(shop: CheckedStore) -> None:
         assert caught.value.seq == shop.seq
 
 
+@pytest.mark.slow
 def test_insufficient_stock_lists_all_shortages(shop: CheckedStore) -> None:
     wanted = {"A": 11, "B": 5, "C": 1}
     expected = (Shortage("A", "main", 11, 10), Shortage("C", "main", 1, 0))
@@ -238,6 +240,7 @@ def test_shortages_are_listed_in_line_order(shop: CheckedStore) -> None:
     assert [shortage.sku for shortage in caught.value.shortages] == ["C", "B"]
 
 
+@pytest.mark.slow
 def test_level_cannot_exceed_level_max() -> None:
     limits = Limits(level_max=15)
     with CheckedStore(limits=limits) as store:

@@ -100,6 +100,7 @@ def test_adding_to_a_stocktake_line_cannot_exceed_the_level_limit():
     )
 
 
+@pytest.mark.slow
 def test_movement_that_would_revise_too_many_open_lines_is_rejected():
     shop = History(lines_per_command=1)
     before_counts = shop.moment()

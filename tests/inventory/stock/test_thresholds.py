@@ -48,6 +48,7 @@ def test_each_threshold_crossing_is_signalled_once(shop: CheckedStore) -> None:
     ]
 
 
+@pytest.mark.slow
 def test_new_reorder_point_above_current_stock_signals_immediately(shop: CheckedStore) -> None:
     assert signals(shop, shop.set_thresholds("A", reorder_point=9).seq - 1) == []
     raised = shop.set_thresholds("A", reorder_point=10).seq
@@ -109,6 +110,7 @@ def test_threshold_is_removed_by_passing_none_or_deleting_the_item(shop: Checked
         shop.set_thresholds("A", reorder_point=-1)
 
 
+@pytest.mark.slow
 def test_reorder_point_can_be_read_while_the_item_is_not_low(store: CheckedStore) -> None:
     for sku in "A", "AB", "B":
         store.put_item(sku)

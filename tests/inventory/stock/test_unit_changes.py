@@ -88,6 +88,7 @@ def test_new_unit_is_rejected_while_there_is_a_reorder_point(mill: CheckedStore)
     assert mill.list_low_stock().items == (LowStock("FLOUR", 0, 20_000),)
 
 
+@pytest.mark.slow
 def test_rejected_command_rolls_back_its_scale_change(mill: CheckedStore) -> None:
     mill.set_thresholds("FLOUR", reorder_point=20)
     there_and_back = [calls.put_item("FLOUR", scale=scale) for scale in (3, 1)]
@@ -181,6 +182,7 @@ def test_unit_change_rules_apply_only_from_protocol_3_onward() -> None:
     assert log.machine.problems() == []
 
 
+@pytest.mark.slow
 def test_verify_finds_a_gap_in_the_index_of_changed_units(tmp_path: Path) -> None:
     path = str(tmp_path / "store")
     with CheckedStore(path) as store:

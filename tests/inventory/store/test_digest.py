@@ -33,6 +33,7 @@ def test_digest_of_an_empty_store(store: CheckedStore) -> None:
     assert store.digest().seq == 0
 
 
+@pytest.mark.slow
 def test_digest_sums_locations_and_omits_zeros(shop: CheckedStore) -> None:
     shop.put_item("Tüte 85123A")
     shop.receive([Line("A", 5, "back"), Line("Tüte 85123A", 7), Line("C", 1)])

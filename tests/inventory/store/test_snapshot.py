@@ -425,6 +425,7 @@ def test_bit_flips_at_the_sender_never_change_the_stock(
     assert rejected > 20
 
 
+@pytest.mark.slow
 def test_snapshot_that_is_not_a_database_is_rejected(
     target: Target, made: tuple[bytes, SnapshotHead]
 ) -> None:

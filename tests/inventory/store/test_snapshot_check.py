@@ -73,6 +73,7 @@ def test_snapshot_without_checksums_is_replayed(tmp_path: Path, protocol: int) -
         verify_received(contradicting_its_history(protocol), tmp_path)
 
 
+@pytest.mark.slow
 def test_snapshot_that_is_still_getting_checksums_is_replayed(tmp_path: Path) -> None:
     with closing(opened(contradicting_its_history(NEWEST_PROTOCOL))) as database:
         drop_checksums(database)

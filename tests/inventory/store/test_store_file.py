@@ -558,6 +558,7 @@ def test_checkpoint_position_excludes_later_commands(tmp_path: Path) -> None:
     log.machine.close()
 
 
+@pytest.mark.slow
 def test_checkpoint_reports_an_older_position_while_a_reader_lags(tmp_path: Path) -> None:
     path = tmp_path / "store.db"
     log = busy_log(StateMachine(str(path)), 5)

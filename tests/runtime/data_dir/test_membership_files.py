@@ -158,6 +158,7 @@ async def test_never_vote_leaves_a_lost_vote_to_the_replacement(tmp_path):
             assert await votes(client) == ["yes", "yes", "never", "yes"]
 
 
+@pytest.mark.slow
 async def test_never_vote_takes_no_vote_away(tmp_path, caplog):
     cluster = FileCluster(tmp_path, 1)
     for never_vote in (False, True):
@@ -166,6 +167,7 @@ async def test_never_vote_takes_no_vote_away(tmp_path, caplog):
     assert "distinv remove node-0" in caplog.text
 
 
+@pytest.mark.slow
 async def test_never_vote_has_no_effect_on_a_shared_log(tmp_path):
     cluster = cluster_in(tmp_path, shared=True)
     async with running(cluster.server(0, never_vote=True)), cluster.client() as client:

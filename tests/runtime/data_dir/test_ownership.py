@@ -129,6 +129,7 @@ def test_reading_a_store_leaves_no_files_owned_by_the_reader(
     assert owners(state) == {(SERVICE, SERVICE)}
 
 
+@pytest.mark.slow
 def test_backup_as_root_creates_no_root_owned_files(state: Path, node: Path) -> None:
     (node / "store.sqlite3-wal").touch()
     os.chown(node / "store.sqlite3-wal", SERVICE, SERVICE)

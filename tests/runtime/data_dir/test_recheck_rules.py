@@ -249,6 +249,7 @@ def test_kept_store_is_settled_when_the_server_has_caught_up(host, keep, units):
     assert host.log.called == is_contradicted
 
 
+@pytest.mark.slow
 def test_kept_store_is_not_settled_while_the_engine_is_replaced(log, host, keep):
     store = keep()
     host.engine.machine = log.machine

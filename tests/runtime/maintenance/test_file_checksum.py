@@ -91,6 +91,7 @@ def change_a_level(path: Path) -> None:
         database.execute("UPDATE levels SET on_hand = 99")
 
 
+@pytest.mark.slow
 def test_read_ledger_checks_a_file_without_a_checksum_in_full(path: Path) -> None:
     change_a_level(path)
     assert not verify_checksum(path)

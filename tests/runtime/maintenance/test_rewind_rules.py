@@ -127,6 +127,7 @@ def test_barcodes_are_those_of_the_rewound_catalog(backup, tmp_path):
         assert [len(store.find_items(code)) for code in ("old", "new")] == [1, 0]
 
 
+@pytest.mark.slow
 def test_rebuilt_index_is_stored_with_the_unexpired_keys(backup, tmp_path, monkeypatch):
     monkeypatch.setattr(derived_rows, "LIMITS", evolve(derived_rows.LIMITS, index_step_rows=2))
     store = shutil.copy(backup, tmp_path / "copy")

@@ -95,6 +95,7 @@ def test_watcher_is_not_queued_when_the_queue_is_full() -> None:
     assert not watchers.add(BEN, ask(1, after=0), 0)
 
 
+@pytest.mark.slow
 def test_installed_snapshot_wakes_watchers() -> None:
     """Otherwise watchers would see the changes only after the next command or a poll timeout."""
     copy = sample_store()

@@ -122,6 +122,7 @@ def test_any_one_of_three_probes_detects_the_duplicate(network: VirtualNetwork, 
     assert copy.check.conflict is not None
 
 
+@pytest.mark.slow
 def test_other_servers_ignore_the_identity_check(network: VirtualNetwork) -> None:
     """Their links to the original process are unaffected."""
     servers = [voter(network, number, boot=5 + number, node=number) for number in (1, 2, 3)]

@@ -43,6 +43,7 @@ def test_to_json_includes_the_lazy_levels_of_a_nested_receipt(store):
     assert receipt["at"].endswith("Z")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "name",
     ["ledger", "list_items", "list_levels", "list_reservations", "list_counts", "list_low_stock"],
@@ -61,6 +62,7 @@ def test_text_cursors_are_compatible_with_earlier_releases():
     assert urlsafe_b64decode(text + "=" * (-len(text) % 4)) == b"10"
 
 
+@pytest.mark.slow
 def test_to_json_converts_reports_changes_and_errors(store, tmp_path):
     assert returned(store.export(tmp_path / "stock.csv"))["rows"] == 4
     store.ship({"A": 1})

@@ -41,6 +41,7 @@ async def test_fulfill_reverse_and_receive_take_happened(call):
     assert (await call("GET", "/levels/MUG")).json["shortfall"] == 6
 
 
+@pytest.mark.slow
 async def test_adjust_and_execute_reject_happened(call):
     assert (await call("POST", "/adjust", SALE)).status == 400
     ops = [{"op": "ship", "lines": {"MUG": 1}}]
