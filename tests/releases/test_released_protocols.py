@@ -29,14 +29,7 @@ VERSION = tomllib.loads((HERE.parents[1] / "pyproject.toml").read_text("utf-8"))
     "version"
 ]
 
-UNRELEASED: set[str] = {
-    "history.Effect.is_exact",
-    "history.LineEffect.shortfall",
-    "messages.CopyRecords",
-    "messages.StatusReply.copies",
-    "outcomes.LevelRow.shortfall",
-    "queries.ShortfallsQuery",
-}
+UNRELEASED: set[str] = set()
 """The messages, queries, results and trailing fields that were added since the last release."""
 
 FEATURES = {
@@ -50,8 +43,9 @@ FEATURES = {
     "HEIR_INDEX PROGRESS_REPORTS STAGED_REMOVAL TRUSTED_SIGNALS",
     6: "REASONS_IN_ANY_CASE SHORT_READS",
     7: "BEACONS_SHOW_DATA REVERSALS_QUERY",
+    8: "COPY_RECORDS SHORTFALLS",
 }
-SCHEMAS = {1: 3, 2: 4, 3: 5, 4: 6, 5: 7, 6: 8, 7: 9}
+SCHEMAS = {1: 3, 2: 4, 3: 5, 4: 6, 5: 7, 6: 8, 7: 9, 8: 10}
 LOGGED = ("commands", "operations", "log commands")
 USE_NEXT = f"protocols up to {LAST} are released and fixed; declare new things with {LAST + 1}"
 
@@ -154,12 +148,13 @@ def test_released_structs_keep_their_tags_fields_and_defaults(protocol: int, tod
 
 def test_released_commands_gain_no_field(today: dict) -> None:
     found = differences(pinned(LAST), today, LOGGED)
-    # Like a new operation, this new type of value is withheld from released servers.
-    del found["declarations.Metadata.occurred, dataclass"]
-    assert Command(calls.ship({"MUG": 1}, happened=True).operations).protocol > LAST
     assert not [where for where, how in found.items() if how == "new field"], (
         "a released server would apply the command differently; declare another command instead"
     )
+
+
+def test_movement_that_has_happened_needs_protocol_8() -> None:
+    assert Command(calls.ship({"MUG": 1}, happened=True).operations).protocol == 8
 
 
 def test_additions_since_the_last_release_are_listed(today: dict) -> None:

@@ -23,21 +23,29 @@ CLASSES = {
 }
 
 
+@pytest.fixture(params=[1, 2])
+def version(request):
+    return request.param
+
+
 @pytest.fixture
-def journal(tmp_path):
+def journal(tmp_path, version):
+    dump = Path(__file__).with_name(f"till_journal_{version}.sql")
     path = tmp_path / "till.db"
     with closing(sqlite3.connect(path)) as database:
-        database.executescript(Path(__file__).with_name("till_journal_1.sql").read_text("utf-8"))
+        database.executescript(dump.read_text("utf-8"))
     return path
 
 
-def test_journal_keeps_its_open_receipts_and_its_numbers(journal):
+def test_journal_keeps_its_open_receipts_and_its_numbers(journal, version):
+    # The short sale has a claim in format 1. In format 2, it was booked, and then voided offline.
+    short_sale = ("stock", {"VASE": 1}) if version == 1 else ("servers", {"VASE": 3})
     with (
         InventoryStore() as store,
         Till(store, "till-1", journal=journal, background=False) as till,
     ):
         assert [(each.reference, each.waits_for, each.lines) for each in till.unbooked()] == [
-            ("distinv-till:till-1:3", "stock", {"VASE": 1}),
+            ("distinv-till:till-1:3", *short_sale),
             ("distinv-till:till-1:4", "catalog", {"LAMP": 1}),
             ("distinv-till:till-1:6", "servers", {"MUG": 1}),
         ]
