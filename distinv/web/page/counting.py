@@ -12,7 +12,7 @@ from distinv.client.attempts import is_unsupported
 from distinv.errors import DistinvError, IdempotencyKeyReused, Rejected, VersionMismatch
 from distinv.model import Count, CountLine, Item, datetime_of
 from distinv.web.idempotency import is_stored
-from distinv.web.page import queued
+from distinv.web.page import header, queued
 from distinv.web.page.language import FormError
 from distinv.web.page.movements import moved_since
 from distinv.web.page.queued_counts import SCAN, TOTAL, QueuedCount, dated_line
@@ -103,7 +103,7 @@ async def _record(
     if typed is not None:
         await record(occurred_at=typed)
         return
-    scanned = queued.made_at(visit)
+    scanned = queued.made_at(visit) or header.time(visit)
     if scanned is None:
         await record()
         return

@@ -5,15 +5,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Collection, Iterator
-from contextlib import contextmanager
-from datetime import datetime, timedelta
+from collections.abc import Awaitable, Callable, Collection
+from datetime import datetime
 from typing import NamedTuple
 
 from starlette.responses import Response
 
 from distinv.api.history.features import Feature
-from distinv.errors import OutcomeUnknown, Unavailable
 from distinv.model import Receipt, Reservation
 from distinv.web.page import queued
 from distinv.web.page.language import FormError
@@ -68,21 +66,6 @@ def time_fields(at: datetime | None) -> dict[str, str]:
     return {"arrived_at": text[:FIELD_CHARS], "utc_offset": text[FIELD_CHARS:]}
 
 
-@contextmanager
-def dated_on_outage(visit: Visit) -> Iterator[None]:
-    """Fill in the time of a form that must be sent again, because goods can move until then."""
-    # The field holds whole seconds. Rounding up keeps the form after all that is booked already.
-    sent_at = (visit.now() + timedelta(seconds=1)).astimezone()
-    try:
-        yield
-    except (Unavailable, OutcomeUnknown):
-        if not visit.form.get("arrived_at") and not visit.has_server_before(Feature.DATED_COUNTS):
-            local = f"{sent_at:%Y-%m-%dT%H:%M:%S}"
-            offset = sent_at.isoformat(timespec="seconds").removeprefix(local)
-            visit.form = {**visit.form, "arrived_at": local, "utc_offset": offset}
-        raise
-
-
 async def book(
     visit: Visit,
     send: Callable[..., Awaitable[Receipt | Reservation]],
@@ -100,8 +83,7 @@ async def book(
         return await send(reference=reference(visit), occurred_at=at, idempotency_key=key)
 
     if at is None:
-        with dated_on_outage(visit):
-            return Booked(_seq_of(await send_with_header()), needs_recount=False)
+        return Booked(_seq_of(await send_with_header()), needs_recount=False)
     await visit.clock.synchronize(visit.client)
     movement = queued.QueuedMovement(visit, at, skus, locations)
     try:

@@ -25,7 +25,7 @@ _LEVELS_ABOVE_FORMS = 5
 def routes() -> list[PageRoute]:
     return [
         PageRoute("GET", "/ui/article", _show, "stock"),
-        PageRoute("POST", "/ui/article", _book, "stock"),
+        PageRoute("POST", "/ui/article", _book, "stock", books=True),
     ]
 
 
@@ -70,18 +70,17 @@ async def _book(visit: Visit) -> Response:
 
 
 async def _count(visit: Visit, sku: str, quantity: int, location: str) -> Response:
-    with header.dated_on_outage(visit):
-        async with visit.counting_lock:
-            receipt = await visit.client.set_on_hand(
-                sku,
-                quantity,
-                location=location,
-                force=True,
-                reason="count",
-                reference=header.reference(visit),
-                occurred_at=header.time(visit),
-                idempotency_key=visit.form.get("key"),
-            )
+    async with visit.counting_lock:
+        receipt = await visit.client.set_on_hand(
+            sku,
+            quantity,
+            location=location,
+            force=True,
+            reason="count",
+            reference=header.reference(visit),
+            occurred_at=header.time(visit),
+            idempotency_key=visit.form.get("key"),
+        )
     return await visit.booked(receipt, "/ui/article", sku=sku, superseded=bool(receipt.superseded))
 
 

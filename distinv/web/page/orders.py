@@ -55,7 +55,14 @@ def routes() -> list[PageRoute]:
     return [
         PageRoute("GET", "/ui/orders", _orders, "orders"),
         PageRoute("GET", "/ui/order", _order, "orders"),
-        PageRoute("POST", "/ui/order", _advance, "orders"),
+        PageRoute(
+            "POST",
+            "/ui/order",
+            _advance,
+            "orders",
+            books=lambda form: form.get("action") == "ship",
+            is_repeatable=True,
+        ),
     ]
 
 

@@ -41,7 +41,14 @@ class _Choices(NamedTuple):
 def routes() -> list[PageRoute]:
     return [
         PageRoute("GET", PATH, _show, "scan", rights=tuple(_RIGHTS.values())),
-        PageRoute("POST", PATH, _change, "scan", fields_max=LINES_MAX * FIELDS_PER_LINE + 20),
+        PageRoute(
+            "POST",
+            PATH,
+            _change,
+            "scan",
+            fields_max=LINES_MAX * FIELDS_PER_LINE + 20,
+            books=lambda form: form.get("do") == "book",
+        ),
     ]
 
 
@@ -83,6 +90,8 @@ async def _change(visit: Visit) -> Response:
         )
     except (DistinvError, FormError) as error:
         visit.fail(error)
+        for name in "arrived_at", "utc_offset":  # An outage fills them in.
+            screen.settings[name] = visit.form.get(name, "")
     return screen.render()
 
 

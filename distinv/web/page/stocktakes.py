@@ -59,7 +59,7 @@ def routes() -> list[PageRoute]:
         PageRoute("GET", "/ui/stocktakes", listing, "stocktakes"),
         PageRoute("POST", "/ui/stocktakes", begin, "stocktakes"),
         PageRoute("GET", "/ui/stocktake", stocktake, "stocktakes"),
-        PageRoute("POST", "/ui/stocktake", change, "stocktakes"),
+        PageRoute("POST", "/ui/stocktake", change, "stocktakes", books=True),
     ]
 
 

@@ -22,8 +22,8 @@ from distinv.web.page.visit import PageRoute, Visit, new_key
 def routes() -> list[PageRoute]:
     return [
         PageRoute("GET", "/ui/booking", _show, "history"),
-        PageRoute("POST", "/ui/booking", _return, "history", fields_max=ROWS + 10),
-        PageRoute("POST", "/ui/undo", _undo),
+        PageRoute("POST", "/ui/booking", _return, "history", fields_max=ROWS + 10, books=True),
+        PageRoute("POST", "/ui/undo", _undo, books=True, is_repeatable=True),
     ]
 
 

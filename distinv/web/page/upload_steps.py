@@ -19,8 +19,16 @@ from attrs import evolve
 from distinv._util.messages import text_of
 from distinv.api import query_builders
 from distinv.api.backend import backend_of
+from distinv.api.history.features import Feature
 from distinv.api.history.reading import latest_seq, read_command
-from distinv.errors import AnswerNeeded, InvalidRequest, NotFound, StorageError
+from distinv.errors import (
+    AnswerNeeded,
+    InvalidRequest,
+    NotFound,
+    OutcomeUnknown,
+    StorageError,
+    Unavailable,
+)
 from distinv.files.booking.importing import RunOptions
 from distinv.files.booking.undo import undo_import
 from distinv.files.import_export import import_file
@@ -31,7 +39,7 @@ from distinv.import_report import ImportReport
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.layout import IGNORE
 from distinv.model import MAIN, datetime_of
-from distinv.web.page import queued, upload_layouts
+from distinv.web.page import header, queued, upload_layouts
 from distinv.web.page.language import FormError
 from distinv.web.page.spreadsheets import separator_of
 from distinv.web.page.upload_store import UploadedFile
@@ -112,8 +120,7 @@ async def _find_earlier_booking(visit: Visit, upload: UploadedFile, report: Impo
 
 async def _typed_time_of(visit: Visit, seq: int, report: ImportReport) -> datetime | None:
     """Return the one time of a batch's lines, unless it may have come from the file."""
-    assert report.layout is not None
-    if "occurred_at" in report.columns.values() or set(report.layout.times.values()) - {IGNORE}:
+    if _has_own_times(report):
         return None
     command = await read_command(backend_of(visit.client), seq)
     if command is None:
@@ -122,37 +129,74 @@ async def _typed_time_of(visit: Visit, seq: int, report: ImportReport) -> dateti
     return datetime_of(times_us.pop()) if len(times_us) == 1 else None
 
 
+def _has_own_times(report: ImportReport) -> bool:
+    assert report.layout is not None
+    has_chosen_column = any(use != IGNORE for use in report.layout.times.values())
+    return has_chosen_column or "occurred_at" in report.columns.values()
+
+
 async def book(visit: Visit, upload: UploadedFile, *, as_new: bool) -> None:
     """Book the valid lines, or complete an interrupted booking. Raises DistinvError or OSError.
 
     With `as_new`, the lines are booked even if the same file was imported before.
     """
-    await _check_age(visit, upload)
-    upload.is_resumed = upload.state == "begun"
-    if as_new and not upload.is_resumed:
+    # The form has a time if an outage stopped it before it reached the upload.
+    _keep_first_attempt(visit, upload, header.time(visit))
+    try:
+        await _check_age(visit, upload)
+        upload.is_resumed = upload.state == "begun"
+        if upload.is_resumed:
+            await _book_lines(visit, upload)
+        else:
+            await _begin(visit, upload, as_new=as_new)
+    except (Unavailable, OutcomeUnknown):
+        _keep_first_attempt(visit, upload, visit.sent_at())
+        raise
+
+
+def _keep_first_attempt(visit: Visit, upload: UploadedFile, time: datetime | None) -> None:
+    """Keep the time of a booking that must be repeated, because goods can move until then.
+
+    The repetition must send the same commands, apart from their times, which keys ignore.
+    """
+    if upload.first_attempt_at or visit.has_server_before(Feature.DATED_COUNTS):
+        return
+    kind = upload.options["kind"]
+    if kind == "set":  # A time would turn its figures into counts.
+        return
+    if kind in ("count", "orders") and upload.report and _has_own_times(upload.report):
+        return  # The times decide how these lines are grouped.
+    upload.first_attempt_at = time
+
+
+async def _begin(visit: Visit, upload: UploadedFile, *, as_new: bool) -> None:
+    """Book a previewed file, or return to the preview if there are new questions."""
+    if as_new:
         upload.import_id = upload.id
         upload.was_booked_before = False
-    elif upload.earlier_location and not upload.is_resumed:
+    elif upload.earlier_location:
         _follow(upload, upload.earlier_location)
         await preview(visit, upload)
         if upload.report is None:
             return
     backend = backend_of(visit.client)
-    if upload.import_id is None and not upload.is_resumed and not backend.is_partitioned:
+    if upload.import_id is None and not backend.is_partitioned:
         # An earlier upload of this file has the same id, and Undo must not reach its commands.
         upload.booked_after = await latest_seq(backend)
     if upload.was_booked_before and upload.occurred_at is None:
         upload.occurred_at = upload.earlier_time
     upload.state = "begun"
     try:
-        report = await _import(visit, upload, dry_run=False)
+        await _book_lines(visit, upload)
     except AnswerNeeded:
         # The inventory has changed since the preview. Questions come before the first command.
-        if upload.is_resumed:
-            raise
         upload.state = "preview"
         await preview(visit, upload)
-        return
+
+
+async def _book_lines(visit: Visit, upload: UploadedFile) -> None:
+    """Book the lines that are not booked yet, and save the layout that the visitor confirmed."""
+    report = await _import(visit, upload, dry_run=False)
     upload.state = "booked"
     upload.report = report
     upload.content = None
@@ -165,14 +209,35 @@ async def book(visit: Visit, upload: UploadedFile, *, as_new: bool) -> None:
 async def _check_age(visit: Visit, upload: UploadedFile) -> None:
     """Raise FormError while the servers would book the file's movements despite a later count."""
     _ = visit.language
-    if upload.occurred_at is None or upload.options["kind"] in ("set", "count", "items"):
+    time = upload.occurred_at or upload.first_attempt_at
+    if time is None or upload.options["kind"] in ("set", "count", "items"):
+        return
+    if upload.options["kind"] == "orders" and upload.occurred_at is None:
+        # Orders do not get the time of the first attempt, so waiting would not help.
+        if await _may_be_counted_since(visit, time):
+            raise FormError(
+                _("Goods may have been counted since. Upload the file again, and enter its time.")
+            )
         return
     await visit.clock.synchronize(visit.client)
-    minutes = ceil(queued.grace_left(visit, upload.occurred_at).total_seconds() / 60)
-    if minutes > 0:
+    minutes = ceil(queued.grace_left(visit, time).total_seconds() / 60)
+    if minutes <= 0:
+        return
+    if upload.occurred_at or await _may_be_counted_since(visit, time):
         raise FormError(
             _("Not booked: the time is too recent. Book again in {count} min.", count=minutes)
         )
+
+
+async def _may_be_counted_since(visit: Visit, time: datetime) -> bool:
+    """Return whether any goods were counted since a time, or are being counted."""
+    async for count in visit.client.iter_counts():
+        if count.state == "open":
+            return True
+    async for entry in visit.client.iter_ledger(since=time):
+        if entry.reason == "count" or entry.kind == "apply_count":
+            return True
+    return False
 
 
 def _save_layout(upload: UploadedFile, report: ImportReport) -> None:

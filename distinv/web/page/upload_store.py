@@ -92,6 +92,8 @@ class UploadedFile:
         """The location of an earlier booking of this file, if the preview shows another."""
         self.earlier_time: datetime | None = None
         """The time that was typed for an earlier booking of this file."""
+        self.first_attempt_at: datetime | None = None
+        """The time of a booking that an outage interrupted. It stands in for `occurred_at`."""
         self.follows_earlier_booking = False
         """Whether the location of an earlier booking has replaced the chosen one."""
         self.answered: list[tuple[Question, Answer]] = []
@@ -99,9 +101,13 @@ class UploadedFile:
     @property
     def options(self) -> dict[str, Any]:
         arguments = self.review.arguments
-        if self.occurred_at is None or arguments["kind"] == "items":
+        time = self.occurred_at
+        # With a new time, an order that is booked or archived could seem to be a new one.
+        if time is None and self.state != "preview" and arguments["kind"] != "orders":
+            time = self.first_attempt_at
+        if time is None or arguments["kind"] == "items":
             return arguments
-        return arguments | {"occurred_at": self.occurred_at}
+        return arguments | {"occurred_at": time}
 
     @property
     def has_answered_time(self) -> bool:

@@ -55,7 +55,15 @@ def routes() -> list[PageRoute]:
         PageRoute("GET", "/ui/files", views.files, "files", rights),
         PageRoute("POST", "/ui/files", views.receive, "files", reads_body=True),
         PageRoute("GET", "/ui/upload", views.show, "files"),
-        PageRoute("POST", "/ui/upload", views.change, "files", fields_max=COLUMNS_MAX + 4),
+        PageRoute(
+            "POST",
+            "/ui/upload",
+            views.change,
+            "files",
+            fields_max=COLUMNS_MAX + 4,
+            books=lambda form: form.get("action") == "book",
+            is_repeatable=True,
+        ),
         PageRoute("GET", "/ui/rejected-lines", views.rejected_lines),
     ]
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import secrets
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
-from datetime import datetime
+from datetime import datetime, timedelta
 from functools import cache
 from hashlib import blake2b
 from importlib.resources import files
@@ -96,6 +96,10 @@ class PageRoute:
     """Maximum number of fields in the form."""
     keeps: tuple[str, ...] = ()
     """Query parameters that identify this page, although other pages use them only once."""
+    books: bool | Callable[[Mapping[str, str]], bool] = False
+    """Whether the form moves or counts goods. If it fails in an outage, it keeps its time."""
+    is_repeatable: bool = False
+    """Whether the form is safe to send twice, although it has no field `key`."""
 
 
 class NotModified(Exception):
@@ -161,6 +165,7 @@ class Visit:
         """The quantity that the visitor must confirm."""
         self._keys, self._routes = keys, routes
         self._problem, self._status = "", 200
+        self._received_s = anyio.current_time()
 
     def admit(self, client: InventoryClient, claims: Claims | None, *, signed_in: bool) -> None:
         self.admitted, self.client, self.claims, self.signed_in = True, client, claims, signed_in
@@ -175,6 +180,10 @@ class Visit:
     def now(self) -> datetime:
         """Return the cluster time."""
         return datetime_of(self.clock.now_us())
+
+    def sent_at(self) -> datetime:
+        """Return the cluster time at which the request arrived."""
+        return self.now() - timedelta(seconds=anyio.current_time() - self._received_s)
 
     def may(self, right: str, locations: Collection[str | None] = ()) -> bool:
         """Return whether to show forms that need `right` at `locations`. This enforces nothing."""
@@ -405,18 +414,41 @@ class Visit:
                 "too_slow": _("The connection was too slow. Send the form again."),
             }
             self._problem, self._status = texts.get(error.code, error.detail), error.status
-            return
+        else:
+            self._problem, self._status = self.explain(error), status_of(error)
         if isinstance(error, errors.OutcomeUnknown):
             # Record the form's key here, because a scan is sent under a different, derived key.
             self._keys.may_be_applied(key)
-        self._problem, self._status = self.explain(error), status_of(error)
+        if self.is_temporary() and self._lacks_time():
+            self._date_form()
+
+    def _lacks_time(self) -> bool:
+        """Return whether the form is a booking that could have a time, but has none."""
+        if self.form.get("arrived_at") or self.form.get("made_at"):
+            return False
+        if not self.admitted and not self.form:  # The form may not have been read.
+            return False
+        if self.admitted and self.has_server_before(Feature.DATED_COUNTS):
+            return False
+        books = self.route.books
+        return books(self.form) if callable(books) else books
+
+    def _date_form(self) -> None:
+        """Fill in the time of a form that must be sent again, because goods can move until then."""
+        # The field holds whole seconds. Rounding up keeps the form after all earlier bookings.
+        time = (self.sent_at() + timedelta(seconds=1)).astimezone()
+        local = f"{time:%Y-%m-%dT%H:%M:%S}"
+        offset = time.isoformat(timespec="seconds").removeprefix(local)
+        self.form = {**self.form, "arrived_at": local, "utc_offset": offset}
 
     def is_temporary(self) -> bool:
         """Return whether the request that failed may succeed if it is repeated."""
         return self._status >= 500
 
     def may_send_again(self) -> bool:
-        return self.is_temporary() and "key" in self.form
+        if not self.is_temporary() or not self.form:
+            return False
+        return "key" in self.form or self.route.is_repeatable
 
     def render(self, template: str, status: int = 0, **values: Any) -> Response:
         if template == "problem":

@@ -7,11 +7,20 @@ from datetime import timedelta
 import anyio
 import pytest
 from support.web.asgi_shop import MUG, running_page
+from support.web.forms import forms_in
 from support.web.tab import Tab
 
+from distinv.errors import OutcomeUnknown
 from distinv.testing import MemoryCluster, jumping_clock
+from distinv.web.page import upload_steps
 
 pytestmark = [pytest.mark.anyio, pytest.mark.slow]
+
+MOVEMENTS = [
+    *("item receive", "item adjust", "sale return", "sale undo", "order ship"),
+    *("scan delivery", "scan move", "scan sale", "scan write-off"),
+    *("file receive", "file adjust"),
+]
 
 
 @pytest.fixture
@@ -19,25 +28,148 @@ def anyio_backend():
     return jumping_clock("asyncio")
 
 
-@pytest.mark.parametrize(("form", "shelf"), [("count", 4), ("receive", 17)])
-async def test_resent_form_stays_before_what_happened_in_the_outage(form, shelf):
-    async with MemoryCluster(1) as cluster, cluster.client() as client:
+@pytest.fixture
+async def cluster(no_saved_layouts):
+    async with MemoryCluster(1) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+async def client(cluster):
+    async with cluster.client() as client:
         await client.put_item("MUG")
-        later = (await client.receive({"MUG": 10})).at + timedelta(minutes=2)
-        async with running_page(client) as (app, _):
-            tab = Tab(app)
-            await tab.open("/ui/scan")  # This view tells the page the cluster's virtual time.
+        await client.put_location("york")
+        yield client
+
+
+@pytest.fixture
+async def start(client):
+    return (await client.receive({"MUG": 10})).at
+
+
+@pytest.fixture
+async def tab(client, start):
+    async with running_page(client) as (app, _):
+        tab = Tab(app)
+        await tab.open("/ui/scan?location=main")  # This tells the page the cluster's virtual time.
+        yield tab
+
+
+async def count(client, quantity, time=None):
+    await client.set_on_hand("MUG", quantity, reason="count", force=True, occurred_at=time)
+
+
+async def mugs(client):
+    return (await client.level("MUG")).on_hand
+
+
+def file_of(kind):
+    if kind == "orders":
+        return "order,sku,quantity\nA,MUG,1\nB,MUG,2\n"
+    return "sku,quantity\nMUG,1\nMUG,2\n"
+
+
+def last_form(tab):
+    return forms_in(tab.html)[-1]
+
+
+async def fill_in(client, tab, booking):
+    """Open a form for 3 mugs. Return its name, the typed values and the pressed button."""
+    match booking.split():
+        case "item", action:
             await tab.open(MUG)
-            await cluster.crash(*cluster.servers)
-            await anyio.sleep(30)
-            await tab.form(form).submit(tab, quantity=7)
-            assert tab.status >= 500
-            await cluster.start(*cluster.servers)
-            await anyio.sleep(600)
-            if form == "count":
-                await client.purchase({"MUG": 3}, occurred_at=later)
-            else:
-                await client.set_on_hand("MUG", 17, reason="count", force=True, occurred_at=later)
-            await tab.form(form).submit(tab)
-            assert tab.status == 200
-        assert (await client.level("MUG")).on_hand == shelf
+            return action, {"quantity": 3, "location": "main"}, {}
+        case "sale", "return":
+            sale = await client.ship({"MUG": 3})
+            await tab.open(f"/ui/booking?seq={sale.seq}")
+            return "return", {"quantity.0": 3, "to": ""}, {}
+        case "sale", "undo":
+            sale = await client.ship({"MUG": 3})
+            await count(client, 7)
+            await tab.post(f"/ui/undo?seq={sale.seq}")
+            return "", {"to": ""}, {"returned": "yes"}
+        case "order", action:
+            order = await client.reserve({"MUG": 3}, commit=True)
+            await tab.open(f"/ui/order?id={order.id}&ship=1")
+            return action, {}, {}
+        case "scan", kind:
+            values = {"kind": kind, "code": "MUG\n" * 3, "destination": "york", "reason": "damaged"}
+            return "draft", values, {"do": "book"}
+        case "stocktake", action:
+            await tab.open("/ui/stocktake?id=1")
+            return action, {"code": "MUG", "total": 3}, {}
+        case "file", kind:
+            await tab.upload(file_of(kind), kind=kind)
+            return "book", {}, {}
+
+
+async def fail_in_outage(cluster, client, tab, booking):
+    """Send a form while the servers are down, and return the form that the page then offers."""
+    name, values, button = await fill_in(client, tab, booking)
+    form = tab.form(name) if name else last_form(tab)
+    await cluster.crash(*cluster.servers)
+    await anyio.sleep(15)
+    await form.submit(tab, **values, **button)
+    assert tab.status >= 500
+    await cluster.start(*cluster.servers)
+    form = last_form(tab) if "Send again" in tab.text else tab.form(name)
+    form.fields |= button
+    return form
+
+
+@pytest.mark.parametrize("booking", MOVEMENTS)
+async def test_resent_movement_stays_before_a_later_count(cluster, client, tab, start, booking):
+    form = await fail_in_outage(cluster, client, tab, booking)
+    await anyio.sleep(330)
+    await count(client, 20, start + timedelta(minutes=2))
+    await form.submit(tab)
+    assert tab.status == 200
+    assert "Booked" in tab.text or "undone=" in tab.path
+    assert await mugs(client) == 20
+
+
+@pytest.mark.parametrize("booking", ["item count", "stocktake scan", "file count:1"])
+async def test_resent_count_stays_before_a_later_sale(cluster, client, tab, start, booking):
+    stocktake = await client.open_count()
+    form = await fail_in_outage(cluster, client, tab, booking)
+    await anyio.sleep(330)
+    await client.purchase({"MUG": 1}, occurred_at=start + timedelta(minutes=2))
+    await form.submit(tab)
+    assert tab.status == 200
+    if booking != "item count":
+        await client.apply_count(stocktake.id)
+    assert await mugs(client) == 2
+
+
+async def test_resent_file_waits_until_the_servers_respect_a_later_count(cluster, client, tab):
+    form = await fail_in_outage(cluster, client, tab, "file receive")
+    await count(client, 13)
+    assert "Book again in" in await form.submit(tab)
+    await anyio.sleep(330)
+    assert "Booked:" in await tab.form("book").submit(tab)
+    assert await mugs(client) == 13
+
+
+@pytest.mark.parametrize(("kind", "shelf"), [("receive", 13), ("adjust", 13), ("orders", 7)])
+async def test_file_with_an_unknown_outcome_is_booked_once(client, tab, monkeypatch, kind, shelf):
+    import_file = upload_steps.import_file
+
+    async def lose_response(*arguments):
+        await import_file(*arguments)
+        raise OutcomeUnknown("No response.")
+
+    await tab.upload(file_of(kind), kind=kind)
+    with monkeypatch.context() as patch:
+        patch.setattr(upload_steps, "import_file", lose_response)
+        assert "interrupted" in await tab.form("book").submit(tab)
+    await tab.form("book").submit(tab)
+    assert tab.status == 200
+    assert "rejected-lines" not in tab.html
+    assert await mugs(client) == shelf
+
+
+async def test_resent_orders_need_a_time_after_a_count(cluster, client, tab):
+    form = await fail_in_outage(cluster, client, tab, "file orders")
+    await count(client, 7)
+    assert "enter its time" in await form.submit(tab)
+    assert await mugs(client) == 7
