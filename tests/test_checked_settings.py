@@ -224,6 +224,7 @@ def test_store_refuses_an_empty_path() -> None:
         InventoryStore("")
 
 
+@pytest.mark.slow
 def test_store_is_in_the_home_directory_unless_a_folder_named_tilde_has_it(home: Path) -> None:
     Path("~").mkdir()
     with InventoryStore("./~/old.db") as store:

@@ -430,6 +430,7 @@ def test_work_grows_linearly_with_the_parcels(store, clock, sku):
     assert work[1] < 5 * work[0]
 
 
+@pytest.mark.slow
 def test_idle_preorders_share_one_reading_of_their_queue(store, checkout, requests_of):
     store.execute([calls.backorder(LAMP, reference=checkout.reference(n)) for n in range(300)])
     store.receive({"LAMP": 250})

@@ -262,6 +262,7 @@ async def test_wrong_key_raises_permission_denied(
             await inventory.put_item("a")
 
 
+@pytest.mark.slow
 async def test_wrong_key_is_logged(caplog: pytest.LogCaptureFixture) -> None:
     shop = GatedNetwork()
     async with shop.server(key=bytes(31) + b"k"), shop.client(key=bytes(32)) as inventory:

@@ -88,6 +88,7 @@ def test_rename_keeps_the_stock_and_the_fields_of_an_item(store: InventoryStore)
     assert store.available("PLAIN") == 3
 
 
+@pytest.mark.slow
 def test_shipment_moves_once_even_after_keys_expire(
     store: InventoryStore, now_us: list[int]
 ) -> None:
@@ -104,6 +105,7 @@ def test_shipment_moves_once_even_after_keys_expire(
     assert store.level("NEW", "annex").on_hand == 1
 
 
+@pytest.mark.slow
 def test_reversed_sale_gives_the_allowance_back(store: InventoryStore) -> None:
     buy = guide("buy")
     store.put_item("CONSOLE")

@@ -160,6 +160,7 @@ def test_recipe_takes_effect_once(recipe):
             assert stock(store) == expected, f"cancelled before request {step}"
 
 
+@pytest.mark.slow
 def test_second_attempt_at_a_declined_checkout_ships_the_order():
     with shop() as (store, _):
         RECIPES["declined-checkout"](store)

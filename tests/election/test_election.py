@@ -83,6 +83,7 @@ def test_live_server_is_nominated_in_bounded_time(factory: ElectionFactory, loss
         assert net.run_until_nominated(3 * SECOND) is not None, f"seed {seed}"
 
 
+@pytest.mark.slow
 @each_election
 def test_election_ends_with_a_leader_despite_message_loss(factory: ElectionFactory) -> None:
     for seed in range(40):
@@ -234,6 +235,7 @@ def feed_hostile_bytes(factory: type[Bully] | type[Ring], random: Random) -> Non
             list(node.on_deadline(now))
 
 
+@pytest.mark.slow
 @each_election
 def test_repeated_messages_do_not_postpone_the_nomination(
     factory: type[Bully] | type[Ring],

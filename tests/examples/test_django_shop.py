@@ -242,6 +242,7 @@ def test_late_charge_cannot_pay_for_released_goods(store):
     arrive()
 
 
+@pytest.mark.slow
 def test_late_reserve_does_not_block_the_retry_that_it_overtakes(store):
     arrive = time_out(backend_of(store), "send", OutcomeUnknown)
     with after("settle_payments", lambda: run_now(arrive())):
@@ -292,6 +293,7 @@ def test_reconciler_and_double_click_wait_for_an_open_transaction(store, step, i
         assert pay() == 200
 
 
+@pytest.mark.slow
 @on_both_databases
 def test_second_reconciler_waits_for_the_first(store):
     def race():
@@ -312,6 +314,7 @@ def test_reconciler_continues_after_a_failure_and_reports_it(store):
     assert state(2) == "paid"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("reference", [None, "till-1", "web-1"])
 def test_reconciler_ignores_other_sales_channels(store, reference):
     other = store.reserve(LAST_UNIT, commit=True, reference=reference)
@@ -379,6 +382,7 @@ def test_sqlite_request_takes_the_lock_before_it_reads(store):
         in_another_worker(transaction.atomic(Order.objects.count))
 
 
+@pytest.mark.slow
 def test_pages_answer_while_a_checkout_has_the_lock(store, monkeypatch):
     def browse():
         assert browser().get("/products/MUG").status_code == 200

@@ -184,6 +184,7 @@ def test_import_retries_while_cluster_is_unavailable(write: Write) -> None:
         assert on_hand(store, "A") == [9]
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("small_batches")
 def test_skipped_line_stays_skipped_on_rerun(shop: CheckedStore, write: Write) -> None:
     """Resending the completed batch with the skipped row would apply the other rows twice."""

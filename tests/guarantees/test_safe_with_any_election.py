@@ -6,6 +6,7 @@ figure.
 
 import pytest
 from machinery import ELECTING_CLUSTERS, through
+from support.sweeps import sweep
 
 from distinv.testing.simulator.hostile import AlwaysMe, Anybody, Raising, Silent, Strangers
 
@@ -13,7 +14,9 @@ pytestmark = pytest.mark.anyio
 
 
 @through("asyncio")
-@pytest.mark.parametrize("election", ["ring", AlwaysMe, Anybody, Raising, Silent, Strangers])
+@pytest.mark.parametrize(
+    "election", sweep(["ring", AlwaysMe, Anybody, Raising, Silent, Strangers], default=2)
+)
 async def test_no_sale_is_lost_or_repeated_when_the_leader_crashes(shop):
     for left in (4, 3):
         leader = await shop.leader()

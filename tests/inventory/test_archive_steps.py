@@ -146,6 +146,7 @@ def test_very_first_command_can_be_divided():
     assert shop.machine.problems() == []
 
 
+@pytest.mark.slow
 def test_removal_includes_commands_that_have_not_been_flushed():
     other, shop = History(), History()
     for each in other, shop:
@@ -165,6 +166,7 @@ def test_references_of_protocol_2_are_removed_with_their_commands():
     assert not shop.machine._database.execute("SELECT * FROM ledger_references").fetchall()
 
 
+@pytest.mark.slow
 def test_crash_before_the_flush_loses_the_whole_step(tmp_path):
     shop = History(path=tmp_path / "store")
     shop.run(shop.archiving(shop.delivery))

@@ -126,6 +126,7 @@ def test_overdue_reservations_expire_in_batches() -> None:
     assert log.machine.problems() == []
 
 
+@pytest.mark.slow
 def test_largest_reorder_point_survives_a_snapshot() -> None:
     log = Log()
     log.set_voters()

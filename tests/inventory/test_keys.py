@@ -61,6 +61,7 @@ def test_rejected_command_can_be_retried_with_its_key(shop: CheckedStore) -> Non
     assert shop.ship({"C": 1}, idempotency_key="k").replayed
 
 
+@pytest.mark.slow
 def test_batch_of_mixed_operations_is_applied_only_once_per_key(shop: CheckedStore) -> None:
     ops = [
         calls.put_item("D"),
@@ -90,6 +91,7 @@ def test_keys_are_limited_and_never_evicted_early() -> None:
         assert store.receive({"A": 1}, idempotency_key="2").replayed
 
 
+@pytest.mark.slow
 def test_keys_are_kept_for_seven_days_of_log_time() -> None:
     with CheckedStore(limits=Limits(keys_max=2)) as store:
         store.put_item("A")

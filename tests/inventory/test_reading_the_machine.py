@@ -92,6 +92,7 @@ def test_limit_use_omits_the_keys_once_they_have_no_limit():
     assert [use.name for use in log.machine.limit_use()] == others
 
 
+@pytest.mark.slow
 def test_query_result_must_leave_1000_bytes_of_a_message_free():
     query = queries.list_locations()
     size = len(TillLog(protocol=1).machine.query(query.encode()))
@@ -176,6 +177,7 @@ def test_damaged_store_gives_no_hints(tmp_path):
 # --- damage -----------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_rows_for_a_replay_are_its_ledger_row_and_not_its_levels(tmp_path):
     sales = [calls.ship({"A": 1}, idempotency_key=key) for key in ("intact", "damaged")]
     intact, damaged = (decode_command(sale.encode()) for sale in sales)

@@ -74,6 +74,7 @@ def test_every_rejection_reason_is_reachable_and_has_a_message() -> None:
     assert all(message_of(each.reason, each.values) for each in coded)
 
 
+@pytest.mark.slow
 def test_rewording_messages_does_not_change_protocol_2_state(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -25,6 +25,7 @@ def test_replayed_reserve_reports_that_the_reservation_has_expired(shop: Checked
     assert again.expires_at is None
 
 
+@pytest.mark.slow
 def test_replayed_reserve_reports_the_extended_deadline(shop: CheckedStore) -> None:
     cart = shop.reserve({"A": 1}, ttl=600, idempotency_key="cart-7")
     longer = shop.extend(cart, ttl=3_600)
@@ -32,6 +33,7 @@ def test_replayed_reserve_reports_the_extended_deadline(shop: CheckedStore) -> N
     assert (again.expires_at, again.replayed) == (longer.expires_at, True)
 
 
+@pytest.mark.slow
 def test_replayed_reservation_commands_report_the_current_state(shop: CheckedStore) -> None:
     cart = shop.reserve({"A": 1})
     shop.extend(cart, idempotency_key="longer")

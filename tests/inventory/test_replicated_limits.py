@@ -49,6 +49,7 @@ def test_differently_configured_servers_reach_the_same_state() -> None:
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("change", [LimitChange(SHORT_SKUS), ClusterSettings(4, SHORT_SKUS)])
 def test_validated_command_obeys_limits_lowered_earlier_in_its_entry(change: LogCommand) -> None:
     log, follower = Log(), StateMachine()

@@ -86,6 +86,7 @@ def test_store_accepts_the_read_options_of_a_client(shop: CheckedStore) -> None:
     assert shop.available("A", read="local", min_seq=1, timeout=1.0) == 10
 
 
+@pytest.mark.slow
 def test_available_at_one_location(shop: CheckedStore) -> None:
     shop.transfer({"A": 3}, "main", "back")
     shop.transfer({"A": 1}, "main", "quarantine")

@@ -165,6 +165,7 @@ def warns(report: ImportReport) -> bool:
     return any("count twice" in note for note in report.notes)
 
 
+@pytest.mark.slow
 async def test_only_the_import_that_moves_stock_warns(tmp_path: Path) -> None:
     path = tmp_path / "levels.csv"
     with InventoryStore(":memory:") as old, InventoryStore(":memory:") as new:
@@ -177,6 +178,7 @@ async def test_only_the_import_that_moves_stock_warns(tmp_path: Path) -> None:
         assert not warns(new.import_file(path, kind="set"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["orders", "receive", "adjust"])
 async def test_new_shop_is_not_warned(tmp_path: Path, kind: str) -> None:
     path = tmp_path / "file.csv"

@@ -354,6 +354,7 @@ def test_plugin_installed_at_runtime_is_found(site: Path) -> None:
     assert "late" in Plugins().names("election")
 
 
+@pytest.mark.slow
 def test_installed_plugin_can_also_be_passed_explicitly(site: Path) -> None:
     install(site, "some-election", GOOD)
     found = Plugins()
@@ -372,6 +373,7 @@ def test_name_conflict_of_installed_plugins_names_both_packages(site: Path) -> N
     assert "other-election 1.2" in text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("source", "says"),
     [

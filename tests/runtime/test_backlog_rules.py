@@ -52,6 +52,7 @@ def test_running_server_is_awaited_only_until_it_has_flushed(log, tmp_path, monk
     assert clock.now_s == 0.5
 
 
+@pytest.mark.slow
 def test_hanging_server_is_awaited_for_two_seconds(log, tmp_path, monkeypatch):
     log.directory(tmp_path, stored=3)
     clock = Clock(monkeypatch)
@@ -79,6 +80,7 @@ def test_journal_that_lost_an_applied_entry_gives_the_entries_before_it(log, tmp
     assert "Entries from 6 on are omitted" in found.warning
 
 
+@pytest.mark.slow
 def test_journal_with_another_history_than_the_applied_one_gives_nothing(log, tmp_path):
     log.directory(tmp_path, stored=3)
     AppliedFile(tmp_path, Mark(6, bytes(16))).close()
@@ -87,6 +89,7 @@ def test_journal_with_another_history_than_the_applied_one_gives_nothing(log, tm
     assert "Entries from 4 on are omitted" in found.warning
 
 
+@pytest.mark.slow
 def test_damage_after_the_applied_entries_is_reported(log, tmp_path):
     log.directory(tmp_path, stored=3, applied=4)
     log.damage(tmp_path, 6)

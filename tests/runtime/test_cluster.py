@@ -146,6 +146,7 @@ async def test_transfer_makes_the_named_server_leader(tmp_path: Path, multicast:
         assert not leader.is_leader
 
 
+@pytest.mark.slow
 @both_loops
 async def test_cluster_can_be_entered_only_once(tmp_path: Path) -> None:
     shop = FileCluster(tmp_path, expect=1)
@@ -165,6 +166,7 @@ async def test_cluster_can_be_entered_only_once(tmp_path: Path) -> None:
         await server.ready()
 
 
+@pytest.mark.slow
 @both_loops
 async def test_serve_returns_when_the_server_is_stopped(tmp_path: Path) -> None:
     shop = FileCluster(tmp_path, expect=1)
@@ -287,6 +289,7 @@ async def test_unreported_failure_is_raised_on_context_exit(tmp_path: Path) -> N
         await leave_after_the_failure()
 
 
+@pytest.mark.slow
 @both_loops
 async def test_broken_invariant_stops_the_server_with_a_clear_error(tmp_path: Path) -> None:
     shop = FileCluster(tmp_path, expect=1)

@@ -92,6 +92,7 @@ async def test_remote_servers_are_rejected_without_a_key(tmp_path: Path) -> None
     assert "the server 192.0.2.1:4747 is on another machine" in str(refusal)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("settings", [{"insecure": True}, {"key": new_key()}])
 async def test_server_with_key_or_insecure_listens_on_all_interfaces(
     settings: dict[str, Any], tmp_path: Path

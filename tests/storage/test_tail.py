@@ -73,6 +73,7 @@ def sector_of(journal: Journal, entry: Entry) -> tuple[Path, int]:
     return path, path.read_bytes().index(entry.hash) // 512 * 512
 
 
+@pytest.mark.slow
 def test_read_tail_is_unaffected_by_a_flipped_bit_in_any_sector(journal: Journal) -> None:
     log, random = append(journal, ORIGIN, 9), Random(1)
     for path in segments(journal):

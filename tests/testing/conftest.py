@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import pytest
 
+COSTLY = {
+    "test_clusters_under_faults_are_safe_and_live",
+    "test_a_flipped_bit_is_never_served",
+    "test_files_that_end_early_give_whole_commits_or_an_error",
+}
+
 
 def pytest_itemcollected(item: pytest.Function) -> None:
-    """Mark the conformance suites' simulations as slow, except for one run of each suite."""
-    simulates = item.originalname == "test_clusters_under_faults_are_safe_and_live"
-    if simulates and (
-        item.callspec.params["seed"] or item.parent.name not in ("TestRing", "TestGroup")
-    ):
+    """Mark the costly tests that the conformance suites supply as slow."""
+    if item.originalname in COSTLY:
         item.add_marker(pytest.mark.slow)

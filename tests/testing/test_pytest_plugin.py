@@ -228,6 +228,7 @@ async def test_loop_time_can_be_read_by_a_blocking_caller() -> None:
             assert caller.submit(lending.monotonic_us).result() > 0
 
 
+@pytest.mark.slow
 async def test_loop_time_patches_every_module_that_reads_the_clock() -> None:
     """An unpatched module would wait forever on a loop with a virtual clock."""
     async with MemoryCluster(1), MemoryCluster(1, name="other").client():

@@ -328,6 +328,7 @@ def test_nearly_all_faults_fall_within_the_fault_phase() -> None:
     assert came > sum(len(each.plan.faults) for each in outcomes) * 9 // 10
 
 
+@pytest.mark.slow
 def test_small_seed_numbers_do_not_generate_the_newer_kinds_of_fault() -> None:
     """New fault kinds must not change the runs of low seeds, which regression tests rely on."""
     kinds = kinds_of(fault for seed in range(300) for fault in draw_plan(seed).faults)

@@ -375,6 +375,7 @@ def test_wiped_server_gets_both_keys_during_a_key_rotation() -> None:
     assert server.has_key(new)
 
 
+@pytest.mark.slow
 def test_sim_client_retries_its_final_command_after_session_expiry() -> None:
     run = running(1)
     (client,) = run.clients
@@ -406,6 +407,7 @@ def test_final_switch_is_repeated_only_if_others_took_over_half_of_its_time(
     assert bool(client.problems) != repeats
 
 
+@pytest.mark.slow
 def test_outdated_client_may_time_out_during_an_election() -> None:
     """After a restore its calls wait for their whole timeout, and then name the current problem."""
     run = running(1)

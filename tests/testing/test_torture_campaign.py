@@ -241,6 +241,7 @@ def test_unknown_torture_bug_is_a_usage_error(capsys: pytest.CaptureFixture[str]
     assert (status, printed["error"]["code"]) == (2, "config")
 
 
+@pytest.mark.slow
 def test_unknown_torture_election_is_a_usage_error(capsys: pytest.CaptureFixture[str]) -> None:
     status, printed = torture(capsys, "--election", "coin")
     assert (status, printed["error"]["code"]) == (2, "plugin")

@@ -27,6 +27,7 @@ def times(shop, reference):
     return {entry.occurred_at for entry in shop.store.iter_ledger(reference=reference)}
 
 
+@pytest.mark.slow
 def test_no_line_waits_for_another(shop, till):
     shop.stock(OLD=1)
     shop.store.put_item("OLD", discontinued=True)
@@ -95,6 +96,7 @@ def test_sale_before_a_count_is_not_subtracted_again(shop, till, age, is_upgrade
     assert (shop.on_hand(), shop.store.available("MUG")) == (7, 7)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_upgraded", [False, True])
 def test_delayed_sale_allows_for_a_count_that_is_entered_later(shop, till, is_upgraded):
     shop.is_upgraded = is_upgraded
@@ -166,6 +168,7 @@ def test_huge_receipt_is_booked_despite_shortfalls(shop, till):
     assert {level.on_hand for level in shop.store.levels(skus)} == {1}
 
 
+@pytest.mark.slow
 def test_sale_waits_for_a_usable_location(shop, till):
     shop.is_upgraded = False
     other = shop.open_till("till-2", location="york")
@@ -183,6 +186,7 @@ def test_sale_waits_for_a_usable_location(shop, till):
 # --- returns ----------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_return_waits_for_the_sale_of_another_till(shop, till):
     shop.store.put_location("york", sellable=True)
     other = shop.open_till("till-2", location="york")
@@ -194,6 +198,7 @@ def test_return_waits_for_the_sale_of_another_till(shop, till):
     assert (shop.on_hand(), shop.store.level("MUG", "york").on_hand) == (7, 2)
 
 
+@pytest.mark.slow
 def test_return_exceeds_its_sale_only_if_a_person_says_so(shop, till):
     sale = till.sell(1, {"MUG": 3})
     till.take_back(2, {"MUG": 2}, sale=sale)
@@ -207,6 +212,7 @@ def test_return_exceeds_its_sale_only_if_a_person_says_so(shop, till):
     assert shop.on_hand() == 11
 
 
+@pytest.mark.slow
 def test_till_takes_back_its_own_archived_sale(shop, till):
     sale = till.sell(1, {"MUG": 3})
     till.sync()

@@ -86,6 +86,7 @@ def test_receipts_wait_for_a_person_if_the_till_cannot_recognize_the_history(sho
     assert (till.waiting(), shop.on_hand()) == ({"1": ("person", {"MUG": 2})}, 10)
 
 
+@pytest.mark.slow
 def test_reversed_sale_stays_reversed_with_an_older_journal(shop, till):
     sale = till.sell(1, {"MUG": 2})
     copy = till.restart()
@@ -97,6 +98,7 @@ def test_reversed_sale_stays_reversed_with_an_older_journal(shop, till):
     assert shop.on_hand() == 10
 
 
+@pytest.mark.slow
 def test_older_journal_finds_repeated_and_reused_numbers_in_the_ledger(shop, till, caplog):
     copy = till.restart()
     sell(till, 1, MUG=2)
@@ -119,6 +121,7 @@ def test_older_journal_does_not_book_an_archived_receipt_again(shop, till):
     assert (till.waiting(), shop.on_hand()) == ({"1": ("person", {"MUG": 2})}, 8)
 
 
+@pytest.mark.slow
 def test_partly_archived_receipt_continues(shop, till):
     sell(till, 1, MUG=12, NEW=1)
     shop.stock(LAMP=1)
@@ -310,6 +313,7 @@ def test_sync_notices_a_restore_under_a_running_till(shop, till, monkeypatch, se
     assert not till.sync()
 
 
+@pytest.mark.slow
 def test_receipt_from_paper_waits_for_a_person_if_its_time_is_archived(shop, till):
     sold_at = shop.now
     sell(till, 1, MUG=2)

@@ -333,6 +333,7 @@ def test_confirmed_export_of_one_store_runs_unattended(run, store, text, store_n
     assert mugs(store, "north") == 6
 
 
+@pytest.mark.slow
 def test_location_chosen_for_a_plain_heading_is_not_used_unattended(run, store):
     assert run("Code,Stock\nMUG,5\n", "set --map Stock=on_hand@north", "y").status == 0
     assert (run("Code,Stock\nMUG,6\n", "set").status, mugs(store, "north")) == (2, 5)

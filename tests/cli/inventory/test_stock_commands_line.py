@@ -300,6 +300,7 @@ def test_reopening_a_location_warns_unless_sellable_is_given(shop: CommandLine) 
         assert (put.json["sellable"], "is now sellable" in put.err) == (sellable, warns)
 
 
+@pytest.mark.slow
 def test_sellable_shows_several_items(shop: CommandLine) -> None:
     for sku in ("offer-1", "offer-2"):
         shop("items", "put", sku)

@@ -188,6 +188,7 @@ def test_silence_during_an_idle_watch_does_not_count_against_a_sale() -> None:
     assert (world.count(Query), world.count(Request)) == (1, 1)
 
 
+@pytest.mark.slow
 def test_slow_pages_do_not_hide_a_sale_that_the_server_leaves_unanswered() -> None:
     world = SlowWorld()
     world.servers[0].intercept = lambda server, peer, message: (

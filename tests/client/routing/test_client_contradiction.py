@@ -42,6 +42,7 @@ def contradict(world: World, naming: Naming) -> list[Message]:
     return rejected
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("naming", [{1: 0, 2: 0}, {1: 0, 2: 1}, {1: 2, 2: 1}])
 @pytest.mark.parametrize("kind", ["commands", "reads"])
 def test_conflicting_leader_hints_cause_no_retry_storm(kind: str, naming: Naming) -> None:

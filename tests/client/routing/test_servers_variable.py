@@ -48,6 +48,7 @@ def test_servers_variable_is_only_the_default_of_a_command(command):
         assert tuple(servers_of(options)) == expected
 
 
+@pytest.mark.slow
 def test_invalid_servers_variable_is_named_but_does_not_affect_a_memory_cluster(monkeypatch):
     monkeypatch.setenv("DISTINV_SERVERS", "not:valid")
     with pytest.raises(ConfigError, match="invalid DISTINV_SERVERS"):

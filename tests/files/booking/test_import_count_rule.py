@@ -41,6 +41,7 @@ def test_count_with_an_unclear_time_is_rejected_with_all_its_lines(shop, time, d
     assert [line.sku for line in shop.get_count(count).lines] == ([] if dry_run else ["B"])
 
 
+@pytest.mark.slow
 def test_set_import_dates_only_counts_and_predicts_no_false_shortage(shop):
     shop.receive({"A": 50}, occurred_at=at(12))
     shop.reserve({"A": 60})
@@ -117,6 +118,7 @@ def test_undo_moves_stock_unless_a_count_happened_later(shop, hour, is_stocktake
     assert shop.stock() == [28]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("undoes_first", [False, True])
 @pytest.mark.parametrize("kind", ["set", "receive"])
 def test_reversed_count_does_not_revive_an_undone_import(shop, kind, undoes_first):
@@ -180,6 +182,7 @@ def test_import_and_undo_follow_chains_of_reversals(shop, seed):
     assert (shop.undo_import(sold.import_id).remaining, shop.stock()) == ((), [30])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", [5, 6])
 def test_count_in_another_letter_case_keeps_its_time(tmp_path, monkeypatch, protocol):
     monkeypatch.setattr("distinv.store.inventory_store.NEWEST_PROTOCOL", protocol)

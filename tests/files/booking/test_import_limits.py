@@ -47,6 +47,7 @@ BAD_LINES = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("data", "message"), BAD_LINES.values(), ids=BAD_LINES)
 def test_import_rejects_a_malformed_line(tmp_path: Path, data: str, message: str) -> None:
     (error,) = imported(tmp_path, data).errors

@@ -87,6 +87,7 @@ def test_reference_of_an_undo_does_not_make_a_delivery_new(shop: OrderImportStor
     assert counts(load(shop, "receive", "sku,quantity", "A,5", **options)) == (1, 0, 0)
 
 
+@pytest.mark.slow
 def test_reference_of_an_undo_does_not_make_an_order_new(shop: OrderImportStore) -> None:
     sale = shop.load(PLAIN, "7,A,5", import_id="shop")
     shop.reverse(sale.seq, reason="returned", reference="undo import shop")

@@ -46,6 +46,7 @@ def test_rerun_with_other_options_keeps_batch_boundaries(shop: TextImporter, opt
     assert shop.on_hand("A", "B")[1] == before[1]
 
 
+@pytest.mark.slow
 def test_rerun_stops_at_a_batch_with_different_rows(shop: TextImporter) -> None:
     """An older version may have skipped a row that this version accepts, shifting the batches."""
     shop.store.receive({"A": 1, "B": 1}, idempotency_key="night:1")

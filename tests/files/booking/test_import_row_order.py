@@ -58,6 +58,7 @@ def test_real_shortage_is_skipped_in_a_reordered_batch(shop: CheckedStore, adjus
         assert (report.applied + report.replayed, shop.level("C").on_hand) == (2, 4)
 
 
+@pytest.mark.slow
 def test_lines_that_a_run_without_reordering_skipped_stay_skipped(
     shop: CheckedStore, adjust: Adjust, monkeypatch: pytest.MonkeyPatch
 ) -> None:

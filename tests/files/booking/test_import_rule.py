@@ -231,6 +231,7 @@ def test_unknown_text_between_the_rows_is_reported(run, kind, position):
     assert run(kind, rows, **skip.options)[1] == {"CUP": stock["CUP"]}
 
 
+@pytest.mark.slow
 def test_answer_about_a_subheading_does_not_redefine_a_direction(run):
     text = "SKU,Qty,Direction / CUP,1,Purchase / Sale,, / JUG,5,Sale"
     (doubt,) = run("adjust", text)[0].doubts
@@ -279,6 +280,7 @@ def test_unused_date_is_a_doubt_that_does_not_stop_an_import_without_guesses(run
         assert run("orders", text, **answer.options)[0].doubts == ()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "text"),
     [

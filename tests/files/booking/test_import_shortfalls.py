@@ -61,6 +61,7 @@ def test_stock_list_must_cover_the_orders_of_a_short_level(shop, load):
     assert load("set", "sku,on_hand", "MUG,3", on_error="skip").errors == (error,)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("removed", "applied"), [(2, 2), (3, 0)])
 def test_preview_knows_that_an_increase_pays_off_first(load, removed, applied):
     rows = "sku,quantity,reference", "MUG,5,found", f"MUG,-{removed},broken"
@@ -112,6 +113,7 @@ def test_undo_of_rows_that_cancel_out_ends_at_a_short_level(shop, load):
     assert net(shop) == -2
 
 
+@pytest.mark.slow
 def test_undo_of_an_order_and_its_return_at_a_short_level(shop, load):
     shop.receive({"MUG": 8})
     report = load("orders", "reference,sku,quantity,returned_quantity", "17,MUG,4,3")
@@ -124,6 +126,7 @@ def sheet(quantity, at):
     return "set", "sku,on_hand,Counted at", f"MUG,{quantity},{hour(at):%Y-%m-%d %H:%M}"
 
 
+@pytest.mark.slow
 def test_sheet_from_before_a_short_sale_asks_for_its_time(shop, load):
     shop.at(15).purchase({"MUG": 2}, happened=True)
     with pytest.raises(AnswerNeeded, match="Counted at"):

@@ -124,6 +124,7 @@ def test_undo_keeps_later_sales_and_lets_the_file_apply_again(
     assert stock(shop) == imported
 
 
+@pytest.mark.slow
 def test_sold_and_reserved_units_are_reported(shop: InventoryStore, load: Load, now: Clock) -> None:
     wrong = load("receive", DELIVERY)
     shop.ship({"A": 13})
@@ -137,6 +138,7 @@ def test_sold_and_reserved_units_are_reported(shop: InventoryStore, load: Load, 
     assert (report.changes, len(report.remaining)) == ((Line("B", -2, "main"),), 1)
 
 
+@pytest.mark.slow
 def test_undo_that_takes_nothing_back_still_lets_the_file_apply_again(
     shop: InventoryStore, load: Load
 ) -> None:
@@ -404,6 +406,7 @@ def test_item_keeps_barcodes_that_were_added_after_the_import(
     assert (shop.get_item("A").name, shop.get_item("A").barcodes) == ("a", ("1",))
 
 
+@pytest.mark.slow
 def test_unit_that_was_changed_and_changed_back_is_left_alone(
     shop: InventoryStore, load: Load
 ) -> None:
@@ -426,6 +429,7 @@ def test_deleted_items_and_changed_units_are_left_alone(shop: InventoryStore, lo
     ]
 
 
+@pytest.mark.slow
 def test_items_get_their_earlier_values_back(shop: InventoryStore, load: Load) -> None:
     shop.ship({"C": 10})
     rows = "sku,name,unit A,x,each B,x,each C,x,kg NEW,x,each"

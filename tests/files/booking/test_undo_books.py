@@ -198,6 +198,7 @@ def test_undo_import_restores_every_reference(shop, kind, seed):
             assert sum(books(shop, sku=sku, reference=reference).values()) == 0
 
 
+@pytest.mark.slow
 def test_undo_import_in_parts_and_its_reversal_count_for_the_references(shop):
     def deltas(reference):
         entries = shop.ledger(reference=reference)
@@ -273,6 +274,7 @@ def test_undo_import_names_opposite_rows_that_stay_in_reports(shop, cells, is_no
     assert any("(items A)" in note for note in undo(shop, imported).notes) == is_noted
 
 
+@pytest.mark.slow
 def test_undo_import_reports_opposite_rows_that_a_later_count_separates(shop):
     imported = shop.load("adjust", f"{PLAIN},occurred_at", f"X,A,3,{at(9).isoformat()}", "Y,A,-3,")
     shop.count(30, occurred_at=at(10))

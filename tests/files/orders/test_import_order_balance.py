@@ -133,6 +133,7 @@ def test_layout_has_the_words_of_its_file(
     assert shop.sold() == sold
 
 
+@pytest.mark.slow
 def test_layout_reads_known_words_and_asks_about_others(shop: OrderImportStore) -> None:
     layout = shop.load(STATUS, "1,A,2,paid").layout
     assert counts(shop.load(STATUS, "1,A,2,wc-cancelled", layout=layout)) == (1, 0, 0)
@@ -205,6 +206,7 @@ def test_answer_new_does_not_drop_a_returned_order(shop: OrderImportStore) -> No
     assert shop.sold()[:2] == [0, 2]
 
 
+@pytest.mark.slow
 def test_orders_of_one_command_can_be_cancelled_in_turn(shop: OrderImportStore) -> None:
     shop.execute([calls.ship({"A": 2}, reference="1"), calls.ship({"A": 3}, reference="2")])
     for row, sold in (("2,A,3,cancelled", 2), ("1,A,2,cancelled", 0)):

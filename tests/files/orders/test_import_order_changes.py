@@ -70,6 +70,7 @@ def test_log_does_not_choose_between_locations(shop: OrderImportStore) -> None:
     assert [each.options for each in report.questions[0].answers] == [{"repeated_lines": "add"}]
 
 
+@pytest.mark.slow
 def test_cancellation_in_a_log_is_taken_back_once(shop: OrderImportStore) -> None:
     rows = "1,A,3,paid 1,A,3,sent 1,A,1,cancelled 1,A,1,void"
     options = {"repeated_lines": "once", "statuses": {"cancelled": "return", "void": "return"}}

@@ -50,6 +50,7 @@ def test_order_without_a_return_can_write_goods_off(shop):
     assert report(shop) == {"adjusted": 5}
 
 
+@pytest.mark.slow
 def test_rerun_books_nothing_if_an_earlier_release_has_kept_the_reason(shop, monkeypatch):
     rows = [f"{PLAIN},returned_quantity", "17,A,5,damaged,2"]
     with monkeypatch.context() as released:

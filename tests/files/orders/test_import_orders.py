@@ -80,6 +80,7 @@ def test_unclear_status_is_asked_about(tmp_path: Path, case: tuple[str, str, lis
             assert shop.sold()[0] == (sold or 0)
 
 
+@pytest.mark.slow
 def test_answer_applies_only_to_the_column_in_question(shop: OrderImportStore) -> None:
     headings, rows = f"{PLAIN},Payment,Dispatch", "1,A,1,paid,pending 2,B,1,pending,pending"
     columns = {"Payment": "status", "Dispatch": "status"}
@@ -105,6 +106,7 @@ def test_report_counts_the_statuses(shop: OrderImportStore) -> None:
     )
 
 
+@pytest.mark.slow
 def test_line_that_may_have_lost_its_sku_is_not_a_total(shop: OrderImportStore) -> None:
     assert shop.load(PLAIN, "1,A,2 ,,3").errors
     assert shop.load(PLAIN, "1,A,2 1,Total_Care,3").errors
@@ -190,6 +192,7 @@ def test_cancellation_takes_back_only_its_part_of_a_shared_command(shop: OrderIm
     assert shop.sold() == [3, 0, 0]
 
 
+@pytest.mark.slow
 def test_order_that_an_earlier_release_sold_twice_is_replayed(shop: OrderImportStore) -> None:
     for import_id in "xy":
         shop.ship({"A": 2}, reference="1", note="gift", idempotency_key=f"{import_id}:1")
@@ -265,6 +268,7 @@ def test_update_can_replace_all_lines(shop: OrderImportStore) -> None:
     assert shop.sold() == [0, 2, 0]
 
 
+@pytest.mark.slow
 def test_same_lines_at_another_time_are_asked_about(shop: OrderImportStore) -> None:
     shop.load(f"{PLAIN},occurred_at", "1,A,1,2026-03-01_10:00:00_+0100")
     assert counts(shop.load(f"{PLAIN},occurred_at", "1,A,1,2026-03-01T09:00Z")) == (0, 1, 0)
@@ -310,6 +314,7 @@ def test_interrupted_import_books_everything_once(
     assert (shop.load(STATUS, rows).errors, shop.sold()) == ((), [0, 2, 11])
 
 
+@pytest.mark.slow
 def test_order_whose_first_line_is_not_its_earliest_is_replayed(shop: OrderImportStore) -> None:
     headings = f"{PLAIN},occurred_at"
     rows = "1,A,2,2020-03-01T11:00Z 1,B,1,2020-03-01T10:00Z"
@@ -425,6 +430,7 @@ def test_total_includes_returns_under_other_references(
         assert shop.sold()[0] == 100 - change.after == sold
 
 
+@pytest.mark.slow
 def test_return_that_may_be_in_an_earlier_total_is_asked_about(shop: OrderImportStore) -> None:
     shop.load(f"{PLAIN},returned_quantity", "1,A,3,1")
     assert "possibly of the same units" in shop.load(PLAIN, "1-R,A,-1").questions[0].text
@@ -449,6 +455,7 @@ def test_return_goes_to_the_location_in_its_line(shop: OrderImportStore) -> None
     assert (shop.sold()[0], shop.level("A", location="damaged").on_hand) == (0, 0)
 
 
+@pytest.mark.slow
 def test_undo_of_a_sale_with_a_larger_return(shop: OrderImportStore) -> None:
     report = shop.load(PLAIN, "1,A,2 1,A,-3", unmatched_returns="receive")
     assert shop.sold()[0] == -1
@@ -468,6 +475,7 @@ def test_return_without_a_sale_is_asked_about(shop: OrderImportStore) -> None:
     assert shop.sold() == [2, 0, 0]
 
 
+@pytest.mark.slow
 def test_till_may_reverse_a_sale_but_not_receive_a_return(shop: OrderImportStore) -> None:
     backend_of(shop).claims = make_claims("kim", "till")
     assert counts(shop.load(PLAIN, "1,A,2 C1,A,-1")) == (2, 0, 0)

@@ -76,6 +76,7 @@ def test_barcodes_are_imported(
     assert details(store, "MUG") == (barcodes, 5)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "cell", ["4.00638E+12", "4,00638E+12", "4006380000000", "#REF!", "x" * 200]
 )
@@ -96,6 +97,7 @@ POINTS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("text", "point"), POINTS.items())
 def test_reorder_point_is_imported(
     store: InventoryStore, run: Import, text: str, point: Any

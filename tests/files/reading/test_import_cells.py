@@ -172,6 +172,7 @@ HARMFUL = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("data", "message"), HARMFUL.values(), ids=HARMFUL)
 def test_unknown_value_rejects_its_line(tmp_path: Path, data: bytes | str, message: str) -> None:
     assert message in errors(tmp_path, data)[3]
@@ -195,6 +196,7 @@ def test_long_description_is_one_cell(tmp_path: Path, text: str) -> None:
     assert imported(tmp_path, data)[0] == {"MUG@main": 5, "VASE@main": 7}
 
 
+@pytest.mark.slow
 def test_stray_quotation_marks_do_not_swallow_many_rows(tmp_path: Path) -> None:
     rows = "".join(f"A{number},,1\n" for number in range(300))
     report = imported(tmp_path, f'sku,description,on_hand\nMUG,"x,5\n{rows}B,,1,\nVASE,9",7\n')[1]

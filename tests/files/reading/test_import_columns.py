@@ -580,6 +580,7 @@ def test_question_about_a_column_does_not_hide_an_invalid_line(
     assert (column.subject, line.text[:28]) == ("Count", "line 2: on_hand is a formula")
 
 
+@pytest.mark.slow
 def test_status_in_a_line_without_goods_is_evidence(store: InventoryStore, tmp_path: Path) -> None:
     text = "Order,sku,qty,Stand / 1,CUP,2, / 2,,,storniert / 2,JUG,3,"
     settle(store, written(tmp_path, text), "orders", "status")

@@ -29,6 +29,7 @@ def path(tmp_path: Path) -> Path:
     return tmp_path / "file.csv"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("cell", "scan"),
     [
@@ -204,6 +205,7 @@ def test_renamed_key_around_a_json_list_is_asked_about(
     assert shop.level("PEN", location="north").on_hand == 4
 
 
+@pytest.mark.slow
 def test_orders_that_amazon_fulfills_are_sold_on_request(shop: InventoryStore, path: Path) -> None:
     lines = "1,PEN,1,Merchant\n2,PEN,2,Amazon\n3,PEN,4,AFN\n"
     path.write_text(f"amazon-order-id,sku,quantity,fulfillment-channel\n{lines}")
@@ -221,6 +223,7 @@ def test_amazon_report_that_is_mapped_by_hand_books_every_channel(shop, path) ->
 PRODUCTS = "Internal Reference,Quantity On Hand,Forecasted Quantity"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "text",
     [

@@ -203,6 +203,7 @@ def test_import_id_does_not_depend_on_the_layout(
     assert (again.import_id, again.replayed) == (released, 1)
 
 
+@pytest.mark.slow
 def test_guesses_cause_one_warning(shop: TextImporter, caplog: pytest.LogCaptureFixture) -> None:
     assert shop.run("SKU,Quantity\nCUP,1\n", guess=False).unconfirmed == ()
     text = "SKU,Qty,Price\nCUP,1,3\n"

@@ -217,6 +217,7 @@ def test_import_accepts_common_file_variants(
     assert report.lines == report.applied + report.without_effect
 
 
+@pytest.mark.slow
 def test_import_groups_non_adjacent_lines_of_an_order(goods: CheckedStore, tmp_path: Path) -> None:
     text = "reference,sku,quantity\n17,MUG,2\n18,MUG,1\n17,PLATE,9\n"
     report = imported(goods, tmp_path, text, "orders", on_error="skip")
@@ -352,6 +353,7 @@ def test_import_rejects_suspicious_lines(
     assert goods.seq == before
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "text", "message"),
     [
@@ -411,6 +413,7 @@ def test_import_keeps_leading_apostrophe_in_item_name(goods: CheckedStore, tmp_p
     assert goods.get_item("MUG").name == "'70s mug"
 
 
+@pytest.mark.slow
 def test_import_reports_unknown_location_column_unless_create_is_set(
     goods: CheckedStore, tmp_path: Path
 ) -> None:

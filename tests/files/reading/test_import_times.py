@@ -176,6 +176,7 @@ def test_current_figures_beside_another_date_only_warn(shop, figure, cell, warni
     assert (shop.mugs, len(warnings())) == (figure, 1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "heading", ["Last sold", "Updated", "Last delivery", "Last counted", "Timestamp", "Zorp"]
 )
@@ -225,6 +226,7 @@ def test_sheet_from_before_a_recount_asks(shop):
     shop.question("count", LINES["count"] | {"Counted at": MORNING})
 
 
+@pytest.mark.slow
 def test_scans_of_one_item_have_their_earliest_time(shop):
     shop.overtake("count")
     rows = [
@@ -265,6 +267,7 @@ def test_time_in_the_title_of_a_sheet_warns(shop, warnings):
 # --- movements --------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("counted", "cells"),
     [
@@ -373,6 +376,7 @@ def test_servers_that_cannot_tell_their_counts_cause_a_warning(shop, monkeypatch
 # --- spellings --------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("cell", ["2026-03-02", "03/02/2026 08:00"])
 def test_ambiguous_dates_are_not_used_without_an_answer(shop, cell):
     row = LINES["receive"] | {"Date": cell}
@@ -435,6 +439,7 @@ def test_new_items_and_locations_have_no_history(shop):
     assert shop.load("set", row, create=True).applied == 1
 
 
+@pytest.mark.slow
 def test_order_has_the_date_of_its_first_line(shop):
     shop.execute([calls.put_item("CUP"), calls.receive({"CUP": 9})])
     shop.overtake("orders")

@@ -25,6 +25,7 @@ EXCESSIVE = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("case", EXCESSIVE)
 def test_excessive_layout_is_not_parsed(tmp_path, monkeypatch, case):
     monkeypatch.delattr("tomllib.loads")

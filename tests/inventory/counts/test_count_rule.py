@@ -165,6 +165,7 @@ def test_correction_gives_each_operation_its_own_time(shop, count):
     assert mugs_in(shop) == 20
 
 
+@pytest.mark.slow
 def test_late_sale_with_locations_is_rejected_if_the_choice_matters(shop, count):
     options = {"locations": ["kiosk", "main"], "occurred_at": shop.moment()}
     shop.set_on_hand("MUG", 0, location="kiosk", force=True, reason="count")
@@ -311,6 +312,7 @@ def test_return_to_a_level_that_the_sale_also_counted_keeps_the_count(shop, coun
     assert (mugs_in(shop), shop.machine.problems()) == (14, [])
 
 
+@pytest.mark.slow
 def test_command_pays_only_once_for_reading_its_own_operations(shop, monkeypatch):
     monkeypatch.setattr(timeline, "BUDGET", 1_000)
     about = {"force": True, "reason": "count", "occurred_at": shop.moment()}
@@ -505,6 +507,7 @@ def test_two_write_offs_in_one_command_are_counted_once_each(shop):
         shop.reverse(mistake.seq, lines={"MUG": 5})
 
 
+@pytest.mark.slow
 def test_partial_reversal_reaches_the_sale_through_a_series_of_reversals(shop):
     sale = shop.purchase({"MUG": 6})
     again = shop.reverse(shop.reverse(shop.reverse(sale, {"MUG": 2})))

@@ -143,6 +143,7 @@ def test_offline_sale_is_accepted_after_its_empty_shelf_was_counted(shop: Checke
     assert min(e.on_hand_after for e in shop.ledger(sku="A")) == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("reason", "expected"), [("count", 8), ("correction", 6), (None, 6)])
 def test_set_on_hand_is_a_physical_count_only_with_that_reason(
     shop: CheckedStore, reason: str | None, expected: int
@@ -192,6 +193,7 @@ def test_late_shipment_ends_its_reservation_without_moving_stock(
     assert (on_hand(shop), shop.available("A")) == (7, 7)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("age_s", "expected"), [(299, 6), (300, 8)])
 def test_movement_under_five_minutes_old_is_never_late(
     shop: CheckedStore, age_s: int, expected: int
@@ -202,6 +204,7 @@ def test_movement_under_five_minutes_old_is_never_late(
     assert on_hand(shop) == expected
 
 
+@pytest.mark.slow
 def test_late_apply_turns_the_rule_off(shop: CheckedStore) -> None:
     sold = an_hour_ago(shop)
     counted(shop, A=8)
@@ -214,6 +217,7 @@ def test_late_apply_turns_the_rule_off(shop: CheckedStore) -> None:
         shop.purchase({"A": 1}, late="never")
 
 
+@pytest.mark.slow
 def test_rejected_command_leaves_no_count_behind(shop: CheckedStore) -> None:
     sold = an_hour_ago(shop)
     earlier, later = recorded(shop, A=9), recorded(shop, A=8)
@@ -244,6 +248,7 @@ def test_reversing_a_mistake_from_before_an_open_line_moves_expected(shop: Check
     assert (on_hand(shop), shop.get_count(count).lines[0].variance) == (10, 0)
 
 
+@pytest.mark.slow
 def test_goods_that_come_back_after_a_count_move_the_stock(shop: CheckedStore) -> None:
     sale = shop.purchase({"A": 3})
     after(shop, hours=1)

@@ -131,6 +131,7 @@ def test_skip_is_discarded_if_protocol_3_had_forgotten_the_count_that_contains_a
     assert shop.mugs() == 9
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", [4, 5])
 def test_discarded_skips_leave_the_whole_budget_to_the_full_walk(monkeypatch, protocol):
     shop = History(4)

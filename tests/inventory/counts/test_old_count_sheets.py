@@ -119,6 +119,7 @@ def test_key_does_not_resume_another_sheet(shop, first):
     assert counted(shop) == first
 
 
+@pytest.mark.slow
 def test_refused_sheets_record_nothing(shop, monkeypatch):
     with pytest.raises(Rejected, match="Pass an idempotency key") as raised:
         record(shop, add=True)

@@ -81,6 +81,7 @@ def test_command_cannot_reverse_itself_or_the_last_archived_one(shop):
     assert shop.rejection(reverse(shop.delivery)) == Reason.SEQ_ARCHIVED
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [{}, {"reason": "returned"}])
 def test_reversal_must_not_exceed_the_level_limit(options):
     shop = History(level_max=10)

@@ -107,6 +107,7 @@ def test_stocktake_shortage_is_rejected_or_releases_newest_reservations(shop: Ch
     assert (level.on_hand, level.reserved, level.available) == (5, 3, 2)
 
 
+@pytest.mark.slow
 def test_stocktake_stays_open_if_a_later_operation_is_rejected(shop: CheckedStore) -> None:
     shop.reserve({"A": 10})
     count = shop.open_count()

@@ -136,6 +136,7 @@ def test_superseded_line_of_an_applied_stocktake_applies_when_the_later_count_is
 # --- lines from before an upgrade -------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_sold", [False, True])
 def test_back_dated_line_of_protocol_3_is_revised_only_if_the_stock_had_moved(has_sold):
     shop = History(protocol=3)

@@ -231,6 +231,7 @@ def test_protocol_2_watch_stops_before_the_horizon_and_skips_the_command(
             read(after)
 
 
+@pytest.mark.slow
 def test_snapshot_with_removed_rows_continues_an_older_store() -> None:
     """On a shared log, a snapshot that does not continue the store means that history was lost."""
     log, older, snapshots = Log(), StateMachine(), MemorySnapshots(Limits())

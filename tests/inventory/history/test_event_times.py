@@ -137,6 +137,7 @@ def test_correction_of_an_archived_command_precedes_only_the_counts_after_its_en
     assert shop.mugs() == 7
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [{"reason": "returned"}, {"reason": "big"}, {"late": "apply"}])
 def test_return_keeps_its_own_time_after_its_sale_is_archived(options):
     shop = History()

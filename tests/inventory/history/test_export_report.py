@@ -49,6 +49,7 @@ def test_plain_csv_warns_once_of_cells_that_a_spreadsheet_changes(store, tmp_pat
     assert store.export(path, what=what, format="jsonl").warnings == ()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("what", ["levels", "items", "report"])
 def test_ordinary_csv_has_no_warning(store, tmp_path, what):
     for sku in ("85123A", "84997E", "22423", "0", "100-200-3", "12 Marbles", "DECK-1", "no", "-"):
@@ -74,6 +75,7 @@ def test_export_at_a_seq_states_its_moment(store, tmp_path, seq, time):
     assert (period.since, period.until, period.until_seq) == (None, time, seq)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("until", [2, 4, 20])
 def test_both_seqs_of_a_period_have_their_times(store, tmp_path, until):
     for _ in range(20):

@@ -141,6 +141,7 @@ def test_changing_one_line_counts_the_whole_stocktake_as_work():
     assert_needs_line_limit(shop, [calls.remove_from_count(stocktake, ["MUG"])], 3)
 
 
+@pytest.mark.slow
 def test_revising_one_line_of_a_very_long_stocktake_counts_as_extra_work():
     shop = History()
     then = shop.moment()

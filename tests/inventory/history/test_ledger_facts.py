@@ -232,6 +232,7 @@ def test_released_clients_get_no_facts():
     assert answer(query_builders.ledger()).items[-1].breakdown == {"unknown": -400}
 
 
+@pytest.mark.slow
 def test_ledger_file_has_facts(tmp_path):
     with InventoryStore(tmp_path / "store.db") as store:
         store.put_item("MUG")

@@ -53,6 +53,7 @@ def test_reason_decides_the_stock_in_any_letter_case(story, meant, _, spell):
     assert history.machine.problems() == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("story", "_", "as_text"), STORIES)
 @pytest.mark.parametrize("protocol", [4, 5])
 def test_released_protocols_take_a_capitalized_reason_as_text(story, _, as_text, protocol):

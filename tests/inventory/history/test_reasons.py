@@ -115,6 +115,7 @@ def test_shipment_in_an_exchange_or_rebooking_is_a_sale(protocol, reason, is_rev
     check_listings_agree(history)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("other", "cause"),
     [
@@ -157,6 +158,7 @@ def test_lowering_anything_but_a_sale_keeps_its_cause(protocol, call, cause):
     check_listings_agree(history)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", [3, 5, 6])
 @pytest.mark.parametrize("reason", ["cancelled", "Canceled", "correction", "Correction"])
 def test_cancelled_sale_lowers_sold(protocol, reason):

@@ -242,6 +242,7 @@ def test_count_that_is_typed_in_later_closes_its_year(shop, report):
     assert report(shop, since=year_end + TICK) == row(opening=90, sold=5, closing=85)
 
 
+@pytest.mark.slow
 def test_count_closes_its_year_although_a_feed_has_overwritten_it(shop, report):
     shop.receive({"A": 100})
     year_end = shop.wait(DAY_S)
@@ -359,6 +360,7 @@ def test_count_contains_a_late_sale_in_another_scale(shop, report):
     assert report(shop, until=until) == row(received=5, sold=5)
 
 
+@pytest.mark.slow
 def test_paperwork_for_an_archived_year_changes_the_opening_stock(shop, report):
     delivery = shop.receive({"A": 100})
     sold_at = shop.wait(DAY_S)

@@ -277,6 +277,7 @@ def test_deleted_item_and_location_keep_their_row(shop, report):
         assert rows == [{**labels, "received": 1.5, "sold": 1.5}]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("deletion", [calls.delete_item("A"), calls.delete_location("north")])
 def test_deleted_level_without_stock_keeps_its_unit(shop, report, deletion):
     shop.put_item("A", unit="kg", scale=1)
@@ -328,6 +329,7 @@ def test_undone_exchange_leaves_only_the_first_sale(shop, report):
     assert report() == [{"sku": "A", "received": 5, "sold": 3, "closing": 2}]
 
 
+@pytest.mark.slow
 def test_spreadsheet_gets_text_as_text_and_negative_numbers_as_numbers(shop, tmp_path):
     shop.put_item("007", name="=1+1", unit="kg", scale=2)
     shop.receive({"007": 300})
@@ -343,6 +345,7 @@ def test_spreadsheet_gets_text_as_text_and_negative_numbers_as_numbers(shop, tmp
     assert rows[1] == ["007", "=1+1", "kg", 0, 3, 0, 0, 0, -0.25, 0, 2.75]
 
 
+@pytest.mark.slow
 def test_sales_during_the_report_are_left_out(shop, report):
     shop.receive({"A": 100})
 
@@ -419,6 +422,7 @@ def test_long_later_history_of_few_levels_is_not_read(shop, report, monkeypatch)
     assert shop.requests < 10
 
 
+@pytest.mark.slow
 def test_archived_history_is_rejected_where_it_is_needed(shop, report):
     shop.receive({"A": 10})
     sale = shop.purchase({"A": 4})

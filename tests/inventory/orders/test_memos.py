@@ -99,6 +99,7 @@ def test_set_memo_validates_its_arguments(number, memo):
         set_memo(number, memo)
 
 
+@pytest.mark.slow
 def test_row_without_a_memo_keeps_its_released_fields(log):
     (applied,) = log.append(log.numbered(ORDER))
     row = [1, 1, 2, [["MUG", "main", 2]], 0, log.machine.time_us, "order", "till", 2, [], None]

@@ -39,6 +39,7 @@ def test_order_committed_at_once_never_expires(shop: CheckedStore) -> None:
     assert (shop.get_reservation(order).state, figures(shop)) == ("committed", (10, 0, 4))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("commit", [False, True])
 @pytest.mark.parametrize(("change", "left"), [("amend", 1), ("fulfill", 3), ("release", 3)])
 def test_change_keeps_id_state_and_deadline(
@@ -72,6 +73,7 @@ def test_amend_keeps_a_line_at_its_location_unless_told_otherwise(shop: CheckedS
     assert shop.available("A", location="back") == 5
 
 
+@pytest.mark.slow
 def test_only_an_increase_is_checked_against_the_stock(shop: CheckedStore) -> None:
     order = shop.reserve({"A": 9, "B": 5}, commit=True)
     assert shop.amend(order, {"A": 10, "B": 5}).lines == at_main(A=10, B=5)
@@ -127,6 +129,7 @@ def test_releasing_the_last_open_unit_ends_the_order(shop: CheckedStore) -> None
     assert (order.state, order.fulfilled, figures(shop)) == ("released", (), (10, 0, 0))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("change", ["fulfill", "release"])
 def test_more_than_is_open_is_rejected_naming_every_line(shop: CheckedStore, change: str) -> None:
     shop.receive({"A": 1}, location="back")
@@ -138,6 +141,7 @@ def test_more_than_is_open_is_rejected_naming_every_line(shop: CheckedStore, cha
     assert shop.get_reservation(order) == order
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("change", CHANGES)
 @pytest.mark.parametrize("end", [CheckedStore.fulfill, CheckedStore.release])
 def test_ended_order_cannot_be_changed(

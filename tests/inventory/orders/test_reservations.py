@@ -170,6 +170,7 @@ def test_reservation_made_before_the_clock_starts_keeps_its_ttl() -> None:
 # --- closing ------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_release_is_idempotent(shop: CheckedStore) -> None:
     reservation = shop.reserve({"A": 3}, ttl=1)
     assert shop.release(reservation).state == "released"

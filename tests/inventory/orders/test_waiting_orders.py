@@ -115,6 +115,7 @@ def test_watch_reports_backorders_oldest_first(shop: CheckedStore) -> None:
     assert ready(shop) == [first, third]
 
 
+@pytest.mark.slow
 def test_at_most_caps_the_total_that_waits_for_a_level(shop: CheckedStore) -> None:
     first = shop.backorder({"C": 3})
     second = shop.backorder({"C": 2}, at_most=5)
@@ -127,6 +128,7 @@ def test_at_most_caps_the_total_that_waits_for_a_level(shop: CheckedStore) -> No
     shop.backorder({"C": 1}, at_most=5)
 
 
+@pytest.mark.slow
 def test_counts_write_offs_and_transfers_are_not_hindered(shop: CheckedStore) -> None:
     shop.backorder({"B": 9})
     shop.adjust("B", -1, reason="damaged")

@@ -100,6 +100,7 @@ def test_recreated_item_keeps_its_history(shop: CheckedStore) -> None:
     assert [entry.delta for entry in shop.ledger(sku="A")] == [10, -10, 2]
 
 
+@pytest.mark.slow
 def test_main_location_always_exists(store: CheckedStore) -> None:
     assert store.list_locations() == (Location("main", True, 0),)
     with pytest.raises(InvalidLocation):

@@ -100,6 +100,7 @@ def test_loop_that_changes_its_list_sees_each_original_row_once(
     assert len(found) == 8
 
 
+@pytest.mark.slow
 def test_reservation_that_changes_before_its_page_is_still_listed(store: InventoryStore) -> None:
     rows = store.iter_reservations()
     next(rows)

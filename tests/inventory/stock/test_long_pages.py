@@ -122,6 +122,7 @@ def test_deferred_page_stops_pausing_once_the_wal_is_too_large(log, monkeypatch)
     assert query.value(read()) == log.read(query)
 
 
+@pytest.mark.slow
 def test_deferred_page_reports_a_location_that_was_deleted_meanwhile(log):
     log.run(calls.put_location("empty"))
     query = queries.list_levels(location="empty")
@@ -131,6 +132,7 @@ def test_deferred_page_reports_a_location_that_was_deleted_meanwhile(log):
         query.value(log.machine.slow_query_reader(query.encode())())
 
 
+@pytest.mark.slow
 def test_deferred_page_is_read_at_once_without_a_second_connection(log, monkeypatch):
     def open_reader(path):
         raise StorageError("too many open files")
@@ -164,6 +166,7 @@ def test_deferred_page_reports_damage(log, monkeypatch, name, damage):
     assert log.can_reset_wal()
 
 
+@pytest.mark.slow
 def test_digest_sums_an_item_whose_levels_span_steps(log, monkeypatch):
     monkeypatch.setattr(digest, "_STEP_ROWS", 2)
     read = log.machine.digest_reader()
@@ -173,6 +176,7 @@ def test_digest_sums_an_item_whose_levels_span_steps(log, monkeypatch):
     assert read().value == digest_of((sku, 15) for sku in SKUS)
 
 
+@pytest.mark.slow
 def test_list_of_a_location_misses_no_level_among_items_with_few_and_many(monkeypatch):
     monkeypatch.setattr(listing, "_LOOKUPS", 5)
     random = Random(1)

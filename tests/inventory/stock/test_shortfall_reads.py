@@ -86,6 +86,7 @@ def test_watch_for_shortfalls_reports_the_delivery_that_pays_off(short: CheckedS
     assert [entry.delta for entry in change.entries] == [-3]
 
 
+@pytest.mark.slow
 def test_stock_copy_follows_shortfalls(short: CheckedStore) -> None:
     copy = StockCopy()
 

@@ -99,6 +99,7 @@ def test_damage_does_not_hide_an_item_of_a_closed_location(chain, damage):
         chain.run(calls.put_location("kiosk", sellable=False))
 
 
+@pytest.mark.slow
 def test_damaged_level_does_not_make_up_for_a_closed_location(chain):
     chain.run(calls.receive({"K": 1}, location="shop-00"))
     chain.reopen("UPDATE levels SET on_hand = 99 WHERE sku = 'K' AND location = 'shop-00'")
@@ -106,6 +107,7 @@ def test_damaged_level_does_not_make_up_for_a_closed_location(chain):
         chain.run(calls.put_location("kiosk", sellable=False))
 
 
+@pytest.mark.slow
 def test_closing_reads_no_levels_if_cached_ones_exceed_the_reorder_points(chain, level_reads):
     chain.run(calls.receive(dict.fromkeys([*SKUS, "K"], 4), location="shop-01"))
     chain.read(queries.list_levels())  # This writes the delivery, which reads levels too.
@@ -114,6 +116,7 @@ def test_closing_reads_no_levels_if_cached_ones_exceed_the_reorder_points(chain,
     assert not level_reads
 
 
+@pytest.mark.slow
 def test_reopening_reads_only_the_levels_of_low_items(chain, level_reads):
     chain.run(calls.put_location("shop-07", sellable=False))
     level_reads.clear()

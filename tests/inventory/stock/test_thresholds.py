@@ -71,6 +71,7 @@ def test_reserve_and_expiry_raise_stock_signals(shop: CheckedStore) -> None:
     ]
 
 
+@pytest.mark.slow
 def test_threshold_applies_to_the_sum_of_sellable_locations(shop: CheckedStore) -> None:
     start = shop.set_thresholds("A", reorder_point=3).seq
     shop.transfer({"A": 8}, "main", "back")
@@ -95,6 +96,7 @@ def test_rejected_command_raises_no_signal(shop: CheckedStore) -> None:
     assert len(signals(shop, start)) == 1
 
 
+@pytest.mark.slow
 def test_threshold_is_removed_by_passing_none_or_deleting_the_item(shop: CheckedStore) -> None:
     start = shop.set_thresholds("A", reorder_point=20).seq
     shop.set_thresholds("A", reorder_point=None)

@@ -74,6 +74,7 @@ def test_reorder_point_is_converted_when_the_scale_changes(
     assert copy.reorder_points == {"FLOUR": expected}
 
 
+@pytest.mark.slow
 def test_new_unit_is_rejected_while_there_is_a_reorder_point(mill: CheckedStore) -> None:
     mill.set_thresholds("FLOUR", reorder_point=20)
     with pytest.raises(Rejected, match="reorder point of 'FLOUR' is measured in 'kg'"):
@@ -131,6 +132,7 @@ def test_reverse_is_rejected_across_a_unit_change(mill: CheckedStore, changes: C
     assert mill.reverse(later.seq).levels[0].on_hand == 0
 
 
+@pytest.mark.slow
 def test_reverse_is_rejected_if_the_command_itself_changed_the_scale(mill: CheckedStore) -> None:
     mill.receive({"FLOUR": 2})
     receipt = mill.execute([calls.ship({"FLOUR": 2}), *CHANGES["scale"]])

@@ -7,6 +7,7 @@ from random import Random
 import pytest
 from support.inventory import sample_table
 from support.inventory.sample_table import new_table
+from support.sweeps import sweep
 
 from distinv.errors import StoreDamaged
 from distinv.inventory.database.scrub import check_table
@@ -78,7 +79,7 @@ def test_table_matches_a_dict_before_during_and_after_its_conversion(database):
             assert check_table(table) == table.digest_change
 
 
-@pytest.mark.parametrize("damage", DAMAGE)
+@pytest.mark.parametrize("damage", sweep(DAMAGE, default=2))
 def test_damaged_table_returns_no_wrong_row_even_after_more_writes(database, damage):
     refused = 0
     for random in map(Random, range(60)):

@@ -5,6 +5,8 @@ from __future__ import annotations
 import sqlite3
 from contextlib import closing
 
+import pytest
+
 from distinv import InventoryStore
 from distinv.config import Limits
 from distinv.inventory.database import schema
@@ -22,6 +24,7 @@ def rows_after_a_sale(path):
         return [*database.iterdump(), *database.execute("PRAGMA user_version")]
 
 
+@pytest.mark.slow
 def test_copy_of_the_template_equals_a_migrated_store(tmp_path):
     schema.open_database(str(tmp_path / "migrated"), durable=True).close()
     assert rows_after_a_sale(tmp_path / "copy") == rows_after_a_sale(tmp_path / "migrated")
@@ -50,6 +53,7 @@ def test_only_the_template_is_migrated(tmp_path, monkeypatch):
             assert store.put_item("MUG").version == 1
 
 
+@pytest.mark.slow
 def test_empty_database_with_another_page_size_becomes_a_store(tmp_path):
     with closing(sqlite3.connect(tmp_path / "prepared")) as database:
         database.executescript("PRAGMA page_size = 8192; VACUUM")

@@ -594,6 +594,7 @@ def test_install_interrupted_by_a_disk_error_completes_on_open(
     machine.close()
 
 
+@pytest.mark.slow
 def test_snapshot_installs_from_another_directory_into_an_empty_one(
     tmp_path: Path, made: tuple[bytes, SnapshotHead]
 ) -> None:

@@ -163,6 +163,7 @@ def test_forked_process_cannot_use_its_parents_store(tmp_path: Path) -> None:
     store.close()
 
 
+@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 def test_forked_process_gets_its_own_copy_of_an_in_memory_store() -> None:
     store = InventoryStore()
@@ -251,6 +252,7 @@ def test_digest_reader_runs_in_a_thread_while_commands_continue(tmp_path: Path) 
 # --- voters -------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_voters_are_stored_with_the_position(tmp_path: Path) -> None:
     path = str(tmp_path / "store.db")
     log = Log(StateMachine(path))

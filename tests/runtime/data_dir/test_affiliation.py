@@ -10,6 +10,7 @@ from attrs import evolve
 from support.file_cluster import running
 from support.polling import eventually
 from support.runtime.journal_damage import cluster_in, damage, deliver, make_history
+from support.sweeps import sweep
 
 from distinv.entry import NodeId
 from distinv.errors import StorageError
@@ -74,7 +75,7 @@ async def test_rejoin_that_release_0_5_began_founds_no_cluster(tmp_path):
         assert (server.status().joins, server.status().former_ids) == (99, (7,))
 
 
-@pytest.mark.parametrize("loss", ["last write", "journal", "journal and store"])
+@pytest.mark.parametrize("loss", sweep(["last write", "journal", "journal and store"], default=1))
 async def test_rejoined_server_votes_again_although_all_names_are_equal(tmp_path, loss):
     cluster, directory = cluster_in(tmp_path), tmp_path / "node-0"
 

@@ -184,6 +184,7 @@ def lost():
     return UncomparedStore(None, is_read=True, last=engine_with(*"AB").machine.last_record(2))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("skus", "verdict"), [("A", None), ("AB", True), ("ABC", True), ("AC", False), ("ACB", False)]
 )

@@ -204,6 +204,7 @@ def test_verification_ends_with_its_store(older, change):
     assert older.copy_store.await_count == 1
 
 
+@pytest.mark.slow
 def test_empty_store_and_store_with_checksums_need_no_verification(log, host):
     for host.engine.machine in log.machine, Log(protocol=3).machine:
         run_now(host.checks.verify_older_store())

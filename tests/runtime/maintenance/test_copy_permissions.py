@@ -112,6 +112,7 @@ def test_backup_does_not_give_the_rights_of_one_group_to_another(store: Path) ->
     assert mode_of(by_command(store)) == 0o600
 
 
+@pytest.mark.slow
 def test_private_store_can_be_backed_up_to_a_disk_without_modes(
     store: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -154,6 +155,7 @@ def test_snapshot_is_private_while_it_is_written(tmp_path: Path) -> None:
     assert modes == {0o600}
 
 
+@pytest.mark.slow
 def test_incoming_snapshot_is_as_private_as_the_store(tmp_path: Path) -> None:
     store = Log(calls.put_item("MUG")).store(tmp_path / STORE_FILE)
     store.chmod(0o600)

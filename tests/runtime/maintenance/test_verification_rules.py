@@ -28,6 +28,7 @@ def log():
     return Log(calls.put_item("MUG"))
 
 
+@pytest.mark.slow
 def test_journal_must_reach_the_last_applied_entry(log, tmp_path):
     found = verify(log.directory(tmp_path, journaled=2, applied=3))
     assert "lacks entry 3" in found.journal_problem

@@ -82,6 +82,7 @@ async def test_listed_servers_work_with_any_transport() -> None:
         pass
 
 
+@pytest.mark.slow
 async def test_single_server_only_warns(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     async with server(tmp_path, transport=MemoryNetwork().open_transport, expect=1):
         assert "but the transport uses memory" in caplog.text

@@ -136,6 +136,7 @@ async def test_tasks_outlive_the_cancellation_of_their_server(tmp_path: Path) ->
     plugin.assert_closed(3)
 
 
+@pytest.mark.slow
 @pytest.mark.anyio
 @both_loops
 async def test_failed_task_stops_the_server_and_fails_the_clients_calls(tmp_path: Path) -> None:

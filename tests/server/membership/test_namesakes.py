@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 from support.server.namesake_site import NEW, OLD, Site
+from support.sweeps import sweep
 
 from distinv.client.status import cluster_status
 from distinv.config import SECOND
@@ -34,7 +35,7 @@ def test_newcomers_do_not_turn_to_a_namesake_without_data():
     assert client.endpoint.cluster_id == server.engine.node.bootstrap.cluster_id == OLD
 
 
-@pytest.mark.parametrize("has_written", [False, True])
+@pytest.mark.parametrize("has_written", sweep([False, True], default=1))
 def test_whoever_has_used_a_cluster_stays_with_it(has_written):
     site = Site()
     if has_written:
@@ -51,7 +52,7 @@ def test_whoever_has_used_a_cluster_stays_with_it(has_written):
     assert client.endpoint.cluster_id == OLD
 
 
-@pytest.mark.parametrize("idle_s", [0, 5, 70])
+@pytest.mark.parametrize("idle_s", sweep([0, 5, 70], default=1))
 def test_election_sends_no_newcomer_to_a_namesake(idle_s):
     """Not even if an isolated follower has long been reporting that it has no leader."""
     site = Site()

@@ -17,6 +17,7 @@ from support.server.repair_kit import (
     withdrawn,
 )
 from support.server.virtual_cluster import status
+from support.sweeps import sweep
 
 from distinv.api import calls
 from distinv.config import SECOND
@@ -149,7 +150,7 @@ def test_rejected_snapshot_starts_a_check_but_does_not_mark_its_sender():
     assert not shop.leader.logged("has a damaged store")
 
 
-@pytest.mark.parametrize("bound", [None, "limit", "disk"])
+@pytest.mark.parametrize("bound", sweep([None, "limit", "disk"], default=1))
 def test_log_is_held_for_a_lagging_server_unless_that_exceeds_a_bound(bound):
     shop = RepairCluster(keep=2)
     laggard, context = shop.followers[0], shop.leader.engine.context

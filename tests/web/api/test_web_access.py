@@ -115,6 +115,7 @@ async def test_cluster_status_is_available_to_a_credential_during_quorum_loss():
             assert (await Caller(make_app(client))("GET", "/cluster")).json["leader"] is None
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_readyz_does_not_reveal_server_addresses():
     async with MemoryCluster(1, key=KEY) as cluster, cluster.client(key=new_key()) as client:
