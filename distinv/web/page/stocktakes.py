@@ -198,6 +198,8 @@ async def change(visit: Visit) -> Response:
         return await stocktake(visit, overlap=overlap)
     except (DistinvError, FormError) as error:
         visit.fail(error)
+        if visit.may_send_again() and "arrived_at" in visit.form:
+            return visit.render("problem")  # Only its form keeps the time of this attempt.
         return await stocktake(visit, unknown_code)
     address = visit.address(sku="", last=sku, removed=removed, at=when, undated=is_undated)
     return visit.redirect(address)

@@ -10,9 +10,9 @@ from support.web.asgi_shop import MUG, running_page
 from support.web.forms import forms_in
 from support.web.tab import Tab
 
-from distinv.errors import OutcomeUnknown
+from distinv.errors import OutcomeUnknown, Unavailable
 from distinv.testing import MemoryCluster, jumping_clock
-from distinv.web.page import upload_steps
+from distinv.web.page import counting, upload_steps
 
 pytestmark = [pytest.mark.anyio, pytest.mark.slow]
 
@@ -138,6 +138,23 @@ async def test_resent_count_stays_before_a_later_sale(cluster, client, tab, star
     assert tab.status == 200
     if booking != "item count":
         await client.apply_count(stocktake.id)
+    assert await mugs(client) == 2
+
+
+async def test_scan_keeps_its_time_if_the_outage_ends_before_the_response(client, tab, monkeypatch):
+    async def fail(*arguments):
+        raise Unavailable
+
+    stocktake = await client.open_count()
+    await tab.open("/ui/stocktake?id=1")
+    with monkeypatch.context() as patch:
+        patch.setattr(counting, "record_scan", fail)
+        await tab.form("scan").submit(tab, code="MUG", total=3)
+    assert tab.status == 503
+    await anyio.sleep(60)
+    await client.purchase({"MUG": 1})
+    await tab.form("scan").submit(tab)
+    await client.apply_count(stocktake.id)
     assert await mugs(client) == 2
 
 
