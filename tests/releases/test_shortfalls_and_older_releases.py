@@ -271,6 +271,23 @@ async def test_old_report_is_right_or_refused_if_its_server_restarts(
 
 
 @since_protocol(7)
+async def test_old_report_is_refused_if_it_ends_on_a_former_leader(servers, client, old):
+    first = servers.servers[0]
+    second = await servers.add()
+    await servers.add()
+    await servers.wait_ready()
+    await client.promote_server(second.name)
+    until = (await client.set_on_hand("A", 2, force=True, reason="count")).at.isoformat()
+    await client.ship({"A": 7}, happened=True)
+    for query_number in range(2, 6):
+        assert (await old("report", "booking", None, until))["A"]["closing"] == 8
+        await client.transfer_leadership(second.name)
+        assert await old("paused_report", until, query_number) == "paused"
+        await client.transfer_leadership(first.name)
+        assert str(await old("continue")).startswith("Rejected"), query_number
+
+
+@since_protocol(7)
 async def test_old_watch_and_export_are_not_taken_for_an_interrupted_report(client, old):
     count = await client.set_on_hand("A", 6, force=True, reason="count")
     sale = await client.ship({"A": 9}, happened=True)

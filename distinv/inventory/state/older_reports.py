@@ -26,7 +26,7 @@ from collections.abc import Collection, Iterable
 from attrs import Factory, define
 from msgspec.structs import replace
 
-from distinv.entry import NodeId
+from distinv.entry import NO_BALLOT, Ballot, NodeId
 from distinv.errors import StoreDamaged, VersionMismatch
 from distinv.inventory.ledger.ledger_table import HistoryPosition
 from distinv.inventory.protocol.history import Effect, Kind, decode_effects
@@ -132,6 +132,13 @@ class OlderReports:
     def __init__(self) -> None:
         self._reports: dict[NodeId, _Report] = {}
         self._arrivals: dict[NodeId, _Arrival] = {}
+        self._ballot = NO_BALLOT
+
+    def note_ballot(self, ballot: Ballot) -> None:
+        """Treat all clients as new after an election, because they may have been elsewhere."""
+        if ballot != self._ballot:
+            self._ballot = ballot
+            self._arrivals.clear()
 
     def checked(
         self, tables: Tables, client: NodeId, query: Query, result: QueryResult | None
