@@ -10,6 +10,7 @@ from typing import TypeAlias
 import anyio
 from starlette.responses import Response
 
+from distinv.errors import DistinvError
 from distinv.web.downloads import add_period, while_connected
 from distinv.web.page import history, orders, overview, report, stocktakes
 from distinv.web.page.language import FormError
@@ -56,6 +57,8 @@ async def _prepare(tables: Tables, visit: Visit) -> Response:
         stored = await _write(visit, table)
     except FormError as error:
         raise RequestError(400, "invalid_request", str(error)) from None
+    except DistinvError:  # A timeout is also an OSError.
+        raise
     except OSError as error:
         raise cannot_store(_, error) from None
     if table.period is None:

@@ -148,6 +148,8 @@ class _Uploads:
         try:
             with self._limit:
                 yield
+        except DistinvError:  # A timeout is also an OSError.
+            raise
         except OSError as error:
             raise cannot_store(visit.language, error) from None
 
