@@ -16,6 +16,7 @@ from distinv.web.page import header, queued
 from distinv.web.page.booking import read_booking
 from distinv.web.page.draft import FIELDS_PER_LINE, LINES_MAX, Draft, DraftLine
 from distinv.web.page.language import FormError
+from distinv.web.page.typed_times import FIELD_CHARS
 from distinv.web.page.visit import PageRoute, Visit, new_key, with_query
 
 PATH = "/ui/scan"
@@ -155,6 +156,9 @@ class _Screen:
                 self.draft.lines.clear()
             case "again" if argument.isdecimal() and len(argument) < 18:
                 await self.reopen(int(argument))
+        # A time with seconds was not typed. An outage has given it to lines that are now gone.
+        if not self.draft.lines and len(self.settings["arrived_at"]) > FIELD_CHARS:
+            self.settings |= header.time_fields(None)
 
     async def book(self) -> Response:
         """Book the draft with its typed time, or else the time at which its button was pressed.
