@@ -83,6 +83,9 @@ async def _book(
     booking = OrderBooking(backend, job, table) if isinstance(job, OrderImport) else job
     with closing(booking):
         await booking.prepare()
+        if run.check_rows is not None:
+            rows = job.active_rows() if isinstance(job, BatchImport) else booking.pending_rows()
+            await run.check_rows(rows)
         await check_unused_times(backend, table, booking.pending_rows)
         for doubt in table.doubts:  # Nobody may read the report of an unattended import.
             LOGGER.warning("in %r, %s", str(path), explain([doubt]))

@@ -206,8 +206,11 @@ class BatchImport(Import):
 
     def pending_rows(self) -> Iterator[ImportRow]:
         """Yield the rows that could still be dated. A rerun must repeat its first run exactly."""
-        if self._is_rerun:
-            return
+        if not self._is_rerun:
+            yield from self.active_rows()
+
+    def active_rows(self) -> Iterator[ImportRow]:
+        """Yield the rows that are not ignored, even if an earlier run has booked them."""
         for row in self._rows():
             if row.line not in self.tally.ignored:  # A rejection may be due to the missing time.
                 yield row

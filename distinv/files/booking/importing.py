@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from abc import ABC, abstractmethod
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from functools import cached_property, partial
 from pathlib import Path
 from secrets import token_hex
@@ -68,6 +68,8 @@ class RunOptions:
     """Whether a row without a location raises LocationMissing, instead of going to `main`."""
     checks_stated_time: bool = False
     """Whether to ask before the option `occurred_at` overrides an unused column of dates."""
+    check_rows: Callable[[Iterable[ImportRow]], Awaitable[None]] | None = None
+    """Gets the rows that may still move stock, and can raise an error before any are sent."""
 
     @property
     def has_keys(self) -> bool:

@@ -6,9 +6,11 @@ The caller must hold the upload's lock.
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from datetime import datetime
+from functools import partial
+from itertools import groupby
 from math import ceil
 from pathlib import Path
 from shutil import copyfileobj
@@ -18,7 +20,9 @@ from attrs import evolve
 
 from distinv._util.messages import text_of
 from distinv.api import query_builders
+from distinv.api.arguments import time_us_of
 from distinv.api.backend import backend_of
+from distinv.api.history.counts import latest_counts
 from distinv.api.history.features import Feature
 from distinv.api.history.reading import latest_seq, read_command
 from distinv.errors import (
@@ -31,8 +35,10 @@ from distinv.errors import (
 )
 from distinv.files.booking.importing import RunOptions
 from distinv.files.booking.undo import undo_import
+from distinv.files.checking.preview import Key, key_of
 from distinv.files.import_export import import_file
-from distinv.files.reading.import_rows import LocationMissing
+from distinv.files.orders.order import earliest_time
+from distinv.files.reading.import_rows import ImportRow, LocationMissing
 from distinv.files.reading.options import ReadingOptions
 from distinv.files.reviewing.review import confirmed, draft_of
 from distinv.import_report import ImportReport
@@ -45,6 +51,8 @@ from distinv.web.page.spreadsheets import separator_of
 from distinv.web.page.upload_store import UploadedFile
 from distinv.web.page.visit import Visit
 from distinv.web.temporary import StoredFile, temporary_path
+
+_MOVEMENT_KINDS = ("receive", "adjust", "orders")
 
 
 async def preview(visit: Visit, upload: UploadedFile) -> None:
@@ -164,7 +172,7 @@ def _keep_first_attempt(visit: Visit, upload: UploadedFile, time: datetime | Non
     kind = upload.options["kind"]
     if kind == "set":  # A time would turn its figures into counts.
         return
-    if kind in ("count", "orders") and upload.report and _has_own_times(upload.report):
+    if kind == "count" and upload.report and _has_own_times(upload.report):
         return  # The times decide how these lines are grouped.
     upload.first_attempt_at = time
 
@@ -188,6 +196,9 @@ async def _begin(visit: Visit, upload: UploadedFile, *, as_new: bool) -> None:
     upload.state = "begun"
     try:
         await _book_lines(visit, upload)
+    except FormError:  # Nothing was sent.
+        upload.state = "preview"
+        raise
     except AnswerNeeded:
         # The inventory has changed since the preview. Questions come before the first command.
         upload.state = "preview"
@@ -209,35 +220,49 @@ async def _book_lines(visit: Visit, upload: UploadedFile) -> None:
 async def _check_age(visit: Visit, upload: UploadedFile) -> None:
     """Raise FormError while the servers would book the file's movements despite a later count."""
     _ = visit.language
-    time = upload.occurred_at or upload.first_attempt_at
-    if time is None or upload.options["kind"] in ("set", "count", "items"):
+    if upload.occurred_at is None or upload.options["kind"] not in _MOVEMENT_KINDS:
         return
-    if upload.options["kind"] == "orders" and upload.occurred_at is None:
-        # Orders do not get the time of the first attempt, so waiting would not help.
-        if await _may_be_counted_since(visit, time):
-            raise FormError(
-                _("Goods may have been counted since. Upload the file again, and enter its time.")
-            )
-        return
-    await visit.clock.synchronize(visit.client)
-    minutes = ceil(queued.grace_left(visit, time).total_seconds() / 60)
-    if minutes <= 0:
-        return
-    if upload.occurred_at or await _may_be_counted_since(visit, time):
+    minutes = await _minutes_to_wait(visit, upload.occurred_at)
+    if minutes > 0:
         raise FormError(
             _("Not booked: the time is too recent. Book again in {count} min.", count=minutes)
         )
 
 
-async def _may_be_counted_since(visit: Visit, time: datetime) -> bool:
-    """Return whether any goods were counted since a time, or are being counted."""
-    async for count in visit.client.iter_counts():
-        if count.state == "open":
-            return True
-    async for entry in visit.client.iter_ledger(since=time):
-        if entry.reason == "count" or entry.kind == "apply_count":
-            return True
-    return False
+async def _minutes_to_wait(visit: Visit, time: datetime) -> int:
+    await visit.clock.synchronize(visit.client)
+    return ceil(queued.grace_left(visit, time).total_seconds() / 60)
+
+
+async def _check_uncounted(visit: Visit, upload: UploadedFile, rows: Iterable[ImportRow]) -> None:
+    """Raise FormError if rows would be booked on top of a count since the first attempt."""
+    _ = visit.language
+    kind = upload.options["kind"]
+    if upload.first_attempt_at is None or upload.occurred_at or kind not in _MOVEMENT_KINDS:
+        return
+    backend = backend_of(visit.client)
+    attempt_us = time_us_of(upload.first_attempt_at)
+    levels = await backend.run_blocking(partial(_undated_levels, rows, attempt_us))
+    counts = await latest_counts(backend, levels) or {}
+    if all(count.time_us <= attempt_us for count in counts.values()):
+        return
+    if kind == "orders":  # They do not get the time of the first attempt, so waiting is no help.
+        raise FormError(
+            _("These goods were counted since. Upload the file again, and enter its time.")
+        )
+    minutes = await _minutes_to_wait(visit, upload.first_attempt_at)
+    if minutes > 0:
+        raise FormError(_("Not booked: counted since. Book again in {count} min.", count=minutes))
+
+
+def _undated_levels(rows: Iterable[ImportRow], attempt_us: int) -> list[Key]:
+    """Return the levels of the lines that state no time. An order's rows share line and time."""
+    levels: set[Key] = set()
+    for _line, group in groupby(rows, key=lambda row: row.line):
+        rows_of_line = list(group)
+        if earliest_time(rows_of_line) in (None, attempt_us):
+            levels.update(map(key_of, rows_of_line))
+    return sorted(levels)
 
 
 def _save_layout(upload: UploadedFile, report: ImportReport) -> None:
@@ -300,6 +325,7 @@ async def _import(visit: Visit, upload: UploadedFile, *, dry_run: bool) -> Impor
             # Without any column of locations, the preview asks anyway, beside its other questions.
             needs_locations=dry_run and upload.asks_location and not upload.lacks_location,
             checks_stated_time=dry_run and not upload.has_answered_time,
+            check_rows=None if dry_run else partial(_check_uncounted, visit, upload),
         )
         report = await import_file(backend_of(visit.client), path, ReadingOptions(**options), run)
         upload.review.show_roles_of(report.layout)

@@ -10,7 +10,7 @@ from support.web.asgi_shop import MUG, running_page
 from support.web.forms import forms_in
 from support.web.tab import Tab
 
-from distinv.errors import OutcomeUnknown, Unavailable
+from distinv.errors import OutcomeUnknown, TimedOut, Unavailable
 from distinv.testing import MemoryCluster, jumping_clock
 from distinv.web.page import counting, upload_steps
 
@@ -117,6 +117,20 @@ async def fail_in_outage(cluster, client, tab, booking):
     return form
 
 
+async def interrupt_upload(tab, monkeypatch, *, is_booked):
+    import_file = upload_steps.import_file
+
+    async def lose_response(*arguments):
+        if is_booked:
+            await import_file(*arguments)
+        raise OutcomeUnknown("No response.")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(upload_steps, "import_file", lose_response)
+        assert "interrupted" in await tab.form("book").submit(tab)
+    await anyio.sleep(10)
+
+
 @pytest.mark.parametrize("booking", MOVEMENTS)
 async def test_resent_movement_stays_before_a_later_count(cluster, client, tab, start, booking):
     form = await fail_in_outage(cluster, client, tab, booking)
@@ -169,16 +183,8 @@ async def test_resent_file_waits_until_the_servers_respect_a_later_count(cluster
 
 @pytest.mark.parametrize(("kind", "shelf"), [("receive", 13), ("adjust", 13), ("orders", 7)])
 async def test_file_with_an_unknown_outcome_is_booked_once(client, tab, monkeypatch, kind, shelf):
-    import_file = upload_steps.import_file
-
-    async def lose_response(*arguments):
-        await import_file(*arguments)
-        raise OutcomeUnknown("No response.")
-
     await tab.upload(file_of(kind), kind=kind)
-    with monkeypatch.context() as patch:
-        patch.setattr(upload_steps, "import_file", lose_response)
-        assert "interrupted" in await tab.form("book").submit(tab)
+    await interrupt_upload(tab, monkeypatch, is_booked=True)
     await tab.form("book").submit(tab)
     assert tab.status == 200
     assert "rejected-lines" not in tab.html
@@ -190,3 +196,67 @@ async def test_resent_orders_need_a_time_after_a_count(cluster, client, tab):
     await count(client, 7)
     assert "enter its time" in await form.submit(tab)
     assert await mugs(client) == 7
+
+
+@pytest.mark.parametrize(("kind", "shelf"), [("receive", 13), ("adjust", 13), ("orders", 7)])
+async def test_counts_of_other_goods_do_not_hold_up_a_file(cluster, client, tab, kind, shelf):
+    await count(client, 10)
+    form = await fail_in_outage(cluster, client, tab, f"file {kind}")
+    await client.open_count()
+    await client.set_on_hand("MUG", 1, location="york", reason="count", force=True)
+    assert "Booked:" in await form.submit(tab)
+    assert await mugs(client) == shelf
+
+
+async def test_line_of_an_open_stocktake_holds_up_resent_orders(cluster, client, tab):
+    form = await fail_in_outage(cluster, client, tab, "file orders")
+    await client.record_count(await client.open_count(), {"MUG": 7})
+    assert "enter its time" in await form.submit(tab)
+    assert await mugs(client) == 10
+
+
+async def test_orders_that_were_booked_before_a_count_need_no_time(client, tab, monkeypatch):
+    await tab.upload(file_of("orders"), kind="orders")
+    await interrupt_upload(tab, monkeypatch, is_booked=True)
+    await count(client, 7)
+    await tab.form("book").submit(tab)
+    assert tab.status == 200
+    assert await mugs(client) == 7
+
+
+@pytest.mark.parametrize(("second_order", "status"), [("A", 200), ("B", 400)])
+async def test_only_an_undated_order_in_a_dated_file_needs_a_time(
+    client, tab, start, monkeypatch, second_order, status
+):
+    text = f"order,sku,quantity,occurred_at\nA,MUG,1,{start.isoformat()}\n{second_order},MUG,2,\n"
+    await anyio.sleep(330)
+    await tab.upload(text, kind="orders")
+    await interrupt_upload(tab, monkeypatch, is_booked=False)
+    await count(client, 7)
+    await tab.form("book").submit(tab)
+    assert tab.status == status
+    assert await mugs(client) == 7
+
+
+async def test_cleared_list_forgets_the_time_of_the_outage(cluster, client, tab):
+    form = await fail_in_outage(cluster, client, tab, "scan sale")
+    await form.submit(tab, do="clear")
+    await count(client, 10)
+    await anyio.sleep(330)
+    await tab.form("draft").submit(tab, code="MUG", do="book")
+    assert await mugs(client) == 9
+
+
+async def test_timeout_of_an_upload_is_not_blamed_on_the_disk(tab, monkeypatch):
+    await tab.upload(file_of("receive"), kind="receive")
+    await interrupt_upload(tab, monkeypatch, is_booked=False)
+    assert tab.status == 504
+
+
+async def test_timeout_of_a_download_is_not_blamed_on_the_disk(client, tab, monkeypatch):
+    async def time_out(*arguments, **options):
+        raise TimedOut("No response.")
+
+    monkeypatch.setattr(type(client), "get_count", time_out)
+    await tab.open("/ui/download?table=stocktake&id=1")
+    assert tab.status == 503
