@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 from support.configs import NEVER_FLUSHES
-from support.file_cluster import FileCluster, followers_of, leader_of, running
+from support.file_cluster import FileCluster, copy_live_directory, followers_of, leader_of, running
 from support.polling import eventually
 
 from distinv import Cluster
@@ -58,7 +58,7 @@ async def selling(
 
 def killed(folder: Path, server: Cluster) -> Path:
     """Return a copy of the directory as the server would leave it if it were killed now."""
-    return Path(shutil.copytree(folder / server.server_name, folder / "killed" / "node-0"))
+    return copy_live_directory(folder / server.server_name, folder / "killed" / "node-0")
 
 
 @pytest.mark.slow

@@ -8,7 +8,7 @@ from random import Random
 
 import pytest
 from support.configs import NEVER_FLUSHES
-from support.file_cluster import FileCluster, running
+from support.file_cluster import FileCluster, copy_live_directory, running
 
 from distinv import InventoryStore
 from distinv.errors import CorruptLog, StorageError
@@ -73,7 +73,7 @@ async def node(anyio_backend, tmp_path):
         server._engine.machine.flush()
         await till.receive({"MUG": 1})
         await till.receive({"MUG": 1}, note="journaled")
-        return shutil.copytree(tmp_path / "shop" / "node-0", tmp_path / "node-0")
+        return copy_live_directory(tmp_path / "shop" / "node-0", tmp_path / "node-0")
 
 
 def units_in(path):

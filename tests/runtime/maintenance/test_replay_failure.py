@@ -4,7 +4,7 @@ import shutil
 
 import pytest
 from support.configs import NEVER_FLUSHES
-from support.file_cluster import FileCluster, running
+from support.file_cluster import FileCluster, copy_live_directory, running
 from support.polling import eventually
 
 from distinv.cli.main import main
@@ -63,7 +63,7 @@ async def killed_server(folder, count):
         await till.ship({"MUG": 2}, idempotency_key="fatal")
         last = await till.ship({"MUG": 3}, idempotency_key="later")
         await eventually(lambda: machine.seq == last.seq)
-        return shutil.copytree(folder / "node-0", folder / "killed"), digest
+        return copy_live_directory(folder / "node-0", folder / "killed"), digest
 
 
 @pytest.mark.slow

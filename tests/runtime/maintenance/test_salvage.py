@@ -10,7 +10,7 @@ from random import Random
 
 import pytest
 from support.configs import NEVER_FLUSHES
-from support.file_cluster import FileCluster, running
+from support.file_cluster import FileCluster, copy_live_directory, running
 from support.inventory.tampering import tamper
 from support.polling import eventually
 
@@ -261,7 +261,7 @@ async def sell_and_kill(folder):
         sale = await till.ship({"MUG": 1})
         with pytest.raises(errors.StorageError, match="running server"):
             salvage(folder / "node-0", folder / "new")
-        return shutil.copytree(folder / "node-0", folder / "killed"), sale.seq, digest
+        return copy_live_directory(folder / "node-0", folder / "killed"), sale.seq, digest
 
 
 @pytest.mark.anyio

@@ -5,7 +5,6 @@ from __future__ import annotations
 import errno
 import fcntl
 import os
-import shutil
 import signal
 import subprocess
 import sys
@@ -17,7 +16,7 @@ from unittest.mock import Mock
 
 import pytest
 from support.configs import NEVER_FLUSHES
-from support.file_cluster import FileCluster, running
+from support.file_cluster import FileCluster, copy_live_directory, running
 
 from distinv._util import scratch
 from distinv._util.scratch import remove_abandoned, scratch_dir
@@ -77,7 +76,7 @@ async def folder(anyio_backend: str, tmp_path: Path) -> Path:
     shop, folder = FileCluster(tmp_path, expect=1, config=NEVER_FLUSHES), tmp_path / "work"
     async with running(shop.server(0)), shop.client() as till:
         await till.put_item("a")
-        shutil.copytree(tmp_path / "node-0", folder / "node")
+        copy_live_directory(tmp_path / "node-0", folder / "node")
     back_up(tmp_path / "node-0", folder / "backup")
     return folder
 
