@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 from support.configs import NEVER_FLUSHES
-from support.file_cluster import FileCluster, copy_live_directory, followers_of, leader_of, running
+from support.file_cluster import FileCluster, followers_of, leader_of, running
 from support.polling import eventually
 
 from distinv import Cluster
@@ -25,6 +25,7 @@ from distinv.runtime.maintenance.backup import back_up
 from distinv.runtime.maintenance.restore import restore
 from distinv.runtime.maintenance.verification import compare_with_log, verify
 from distinv.sharedlog.memory import MemoryLogService
+from distinv.testing.conformance.storage_fixtures import copy_live
 
 pytestmark = pytest.mark.anyio
 
@@ -58,7 +59,9 @@ async def selling(
 
 def killed(folder: Path, server: Cluster) -> Path:
     """Return a copy of the directory as the server would leave it if it were killed now."""
-    return copy_live_directory(folder / server.server_name, folder / "killed" / "node-0")
+    copy = folder / "killed" / "node-0"
+    copy_live(folder / server.server_name, copy)
+    return copy
 
 
 @pytest.mark.slow

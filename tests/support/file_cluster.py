@@ -6,7 +6,6 @@ is simpler.
 
 from __future__ import annotations
 
-import shutil
 from collections.abc import AsyncIterator, Iterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
@@ -69,8 +68,3 @@ def leader_of(servers: list[Cluster]) -> Cluster:
 
 def followers_of(servers: list[Cluster]) -> Iterator[Cluster]:
     return (server for server in servers if not server.is_leader)
-
-
-def copy_live_directory(source: Path, target: Path) -> Path:
-    """Copy a running server's directory, without the files that a thread is about to rename."""
-    return shutil.copytree(source, target, ignore=shutil.ignore_patterns("*.new"))

@@ -9,12 +9,13 @@ from pathlib import Path
 import anyio
 import pytest
 from support.configs import config_of_its_own, free_port, with_timing
-from support.file_cluster import FileCluster, copy_live_directory, running
+from support.file_cluster import FileCluster, running
 from support.polling import DEADLINE_S, eventually
 from support.virtual_time import both_loops, real_time
 
 from distinv import Cluster, Config, IdentityInUse
 from distinv.testing.cluster import CutNetwork, quick
+from distinv.testing.conformance.storage_fixtures import copy_live
 
 pytestmark = pytest.mark.anyio
 
@@ -55,7 +56,7 @@ async def test_server_does_not_start_on_a_copy_of_a_running_servers_directory(
         shop.client() as inventory,
     ):
         await inventory.put_item("a")
-        copy_live_directory(tmp_path / "node-1", tmp_path / "node-9")
+        copy_live(tmp_path / "node-1", tmp_path / "node-9")
         await inventory.receive({"a": 5})
         before = contents(tmp_path / "node-9")
         with caplog.at_level(logging.ERROR, "distinv"):
@@ -77,7 +78,7 @@ async def test_server_does_not_start_on_a_copy_of_a_running_servers_directory(
 async def test_duplicate_server_can_join_after_its_directory_is_emptied(tmp_path: Path) -> None:
     shop = FileCluster(tmp_path, expect=1)
     async with running(shop.server(0)) as (first,):
-        copy_live_directory(tmp_path / "node-0", tmp_path / "node-1")
+        copy_live(tmp_path / "node-0", tmp_path / "node-1")
         await startup_error(shop.server(1, config=patient(quick())))
         shutil.rmtree(tmp_path / "node-1")
         listens = with_timing(quick(), discovery_window_us=int(DEADLINE_S * 1_000_000))
@@ -111,7 +112,7 @@ async def test_identity_check_works_on_real_sockets(tmp_path: Path) -> None:
         )
 
     async with running(server("first")):
-        copy_live_directory(tmp_path / "first", tmp_path / "second")
+        copy_live(tmp_path / "first", tmp_path / "second")
         assert "another process at 127.0.0.1:" in await startup_error(server("second"))
 
 
@@ -130,7 +131,7 @@ async def test_newer_of_two_servers_with_the_same_id_stops_when_they_reconnect(
         discovery=network.open_discovery,
     )
     async with running(shop.server(0)) as (original,):
-        copy_live_directory(tmp_path / "node-0", tmp_path / "node-1")
+        copy_live(tmp_path / "node-0", tmp_path / "node-1")
         copy = shop.server(1, bind="127.0.0.1:5000")
         network.cut(("127.0.0.1", 5000))
         async with copy:

@@ -8,7 +8,7 @@ from random import Random
 
 import pytest
 from support.configs import NEVER_FLUSHES
-from support.file_cluster import FileCluster, copy_live_directory, running
+from support.file_cluster import FileCluster, running
 
 from distinv import InventoryStore
 from distinv.errors import CorruptLog, StorageError
@@ -16,6 +16,7 @@ from distinv.runtime.maintenance.backup import back_up
 from distinv.runtime.maintenance.recovery import inspect, recover
 from distinv.runtime.maintenance.restore import restore
 from distinv.runtime.maintenance.salvage import salvage
+from distinv.testing.conformance.storage_fixtures import copy_live
 
 pytestmark = pytest.mark.anyio
 
@@ -73,7 +74,9 @@ async def node(anyio_backend, tmp_path):
         server._engine.machine.flush()
         await till.receive({"MUG": 1})
         await till.receive({"MUG": 1}, note="journaled")
-        return copy_live_directory(tmp_path / "shop" / "node-0", tmp_path / "node-0")
+        copy = tmp_path / "node-0"
+        copy_live(tmp_path / "shop" / "node-0", copy)
+        return copy
 
 
 def units_in(path):

@@ -4,7 +4,7 @@ import shutil
 
 import pytest
 from support.configs import NEVER_FLUSHES
-from support.file_cluster import FileCluster, copy_live_directory, running
+from support.file_cluster import FileCluster, running
 from support.polling import eventually
 
 from distinv.cli.main import main
@@ -16,6 +16,7 @@ from distinv.runtime.maintenance.recovery import copy_everything, recover
 from distinv.runtime.maintenance.restore import restore
 from distinv.runtime.maintenance.salvage import salvage
 from distinv.runtime.maintenance.verification import verify
+from distinv.testing.conformance.storage_fixtures import copy_live
 
 pytestmark = pytest.mark.anyio
 
@@ -63,7 +64,9 @@ async def killed_server(folder, count):
         await till.ship({"MUG": 2}, idempotency_key="fatal")
         last = await till.ship({"MUG": 3}, idempotency_key="later")
         await eventually(lambda: machine.seq == last.seq)
-        return copy_live_directory(folder / "node-0", folder / "killed"), digest
+        copy = folder / "killed"
+        copy_live(folder / "node-0", copy)
+        return copy, digest
 
 
 @pytest.mark.slow

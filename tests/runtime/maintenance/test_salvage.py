@@ -10,7 +10,7 @@ from random import Random
 
 import pytest
 from support.configs import NEVER_FLUSHES
-from support.file_cluster import FileCluster, copy_live_directory, running
+from support.file_cluster import FileCluster, running
 from support.inventory.tampering import tamper
 from support.polling import eventually
 
@@ -25,6 +25,7 @@ from distinv.runtime.maintenance.recovery import recover
 from distinv.runtime.maintenance.restore import restore
 from distinv.runtime.maintenance.salvage import salvage
 from distinv.runtime.maintenance.verification import verify
+from distinv.testing.conformance.storage_fixtures import copy_live
 from distinv.wire.batch import ClusterSettings, OpenCommand
 
 pytestmark = pytest.mark.slow
@@ -261,7 +262,9 @@ async def sell_and_kill(folder):
         sale = await till.ship({"MUG": 1})
         with pytest.raises(errors.StorageError, match="running server"):
             salvage(folder / "node-0", folder / "new")
-        return copy_live_directory(folder / "node-0", folder / "killed"), sale.seq, digest
+        copy = folder / "killed"
+        copy_live(folder / "node-0", copy)
+        return copy, sale.seq, digest
 
 
 @pytest.mark.anyio

@@ -16,12 +16,13 @@ from unittest.mock import Mock
 
 import pytest
 from support.configs import NEVER_FLUSHES
-from support.file_cluster import FileCluster, copy_live_directory, running
+from support.file_cluster import FileCluster, running
 
 from distinv._util import scratch
 from distinv._util.scratch import remove_abandoned, scratch_dir
 from distinv.runtime.maintenance.backup import back_up
 from distinv.runtime.maintenance.verification import verify
+from distinv.testing.conformance.storage_fixtures import copy_live
 
 pytestmark = pytest.mark.anyio
 
@@ -76,7 +77,7 @@ async def folder(anyio_backend: str, tmp_path: Path) -> Path:
     shop, folder = FileCluster(tmp_path, expect=1, config=NEVER_FLUSHES), tmp_path / "work"
     async with running(shop.server(0)), shop.client() as till:
         await till.put_item("a")
-        copy_live_directory(tmp_path / "node-0", folder / "node")
+        copy_live(tmp_path / "node-0", folder / "node")
     back_up(tmp_path / "node-0", folder / "backup")
     return folder
 
