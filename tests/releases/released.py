@@ -16,6 +16,7 @@ RELEASES = {
     5: "76834879",
     6: "27a08aa8",
     7: "37ed959f",
+    8: "9005c2fb",
 }
 """The commit that released each protocol."""
 REPOSITORY = os.environ.get("DISTINV_REPOSITORY", Path(__file__).parents[2])
