@@ -45,7 +45,8 @@ _DESCRIPTIONS = {
     "lines": "Quantities, as whole numbers of each item's smallest unit (see its `scale`).",
     "happened": (
         "Whether the goods have already moved. The movement is then booked whatever the stock, and "
-        "missing units become the level's `shortfall`. `occurred_at` must be exact."
+        "missing units become the level's `shortfall`. `occurred_at` must be exact. A transfer "
+        "still needs the stock if its source is not sellable."
     ),
 }
 """Descriptions of the request fields whose type does not tell their unit or meaning."""

@@ -100,7 +100,7 @@ async def test_old_client_computes_correct_stock_with_a_newer_server(release: Pa
 async def test_old_live_stock_stays_correct_while_new_operations_run(
     release: Path, quick_program: tuple[str, str]
 ) -> None:
-    commands, seq = RandomCommands(seed=1, protocol=8), 0
+    commands, seq = RandomCommands(seed=1, protocol=9), 0
     async with ServerProcesses(1, program=quick_program) as servers, servers.client() as inventory:
         script = HERE / "any_release_watcher.py", servers.cluster, servers.servers[0].place.bind
         async with await anyio.open_process(

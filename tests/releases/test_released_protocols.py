@@ -157,6 +157,11 @@ def test_movement_that_has_happened_needs_protocol_8() -> None:
     assert Command(calls.ship({"MUG": 1}, happened=True).operations).protocol == 8
 
 
+def test_transfer_or_adjustment_that_has_happened_needs_protocol_9() -> None:
+    assert Command(calls.adjust({"MUG": 1}, happened=True).operations).protocol == 9
+    assert Command(calls.transfer({"MUG": 1}, "a", "b", happened=True).operations).protocol == 9
+
+
 def test_additions_since_the_last_release_are_listed(today: dict) -> None:
     old = pinned(LAST)
     assert differences(old, today).keys() - differences(old, today, LOGGED).keys() == UNRELEASED, (

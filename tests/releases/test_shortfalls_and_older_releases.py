@@ -1,4 +1,4 @@
-"""Real servers and clients of the releases that do not know shortfalls."""
+"""Real servers and clients of the releases that report fewer movements, or none."""
 
 from __future__ import annotations
 
@@ -84,7 +84,7 @@ async def net(client, sku):
 
 
 async def send_random_commands(client, count):
-    commands = RandomCommands(seed=1, protocol=8)
+    commands = RandomCommands(seed=1, protocol=9)
     seq = 1
     for _ in range(count):
         with suppress(distinv.Rejected, distinv.NotFound, distinv.InvalidRequest):
@@ -303,7 +303,7 @@ async def test_old_watch_resumes_during_a_report(client, old):
     assert await old("changes", count.seq, sale.seq) == await changes(client, count.seq, sale.seq)
 
 
-@since_protocol(7)
+@pytest.mark.parametrize("protocol", [8, 7])
 async def test_old_reports_equal_new_ones_once_nothing_is_short(client, old, tmp_path):
     await send_random_commands(client, 400)
     for level in await client.list_levels():
@@ -334,15 +334,23 @@ async def test_old_client_cannot_archive_shortfalls(client, old, tmp_path):
     assert (await client.ledger()).archived_to == 0
 
 
-@since_protocol(7)
+@pytest.mark.parametrize("protocol", [8, 7])
 @pytest.mark.parametrize("log", [None, "postgresql"])
-async def test_movement_that_has_happened_waits_for_the_last_upgrade(release, log):
+async def test_movement_that_has_happened_waits_for_the_last_upgrade(protocol, release, log):
+    too_new = [
+        calls.transfer({"C": 1}, "main", "back", happened=True),
+        calls.adjust("C", -1, happened=True),
+    ]
+    if protocol < 8:
+        too_new.append(calls.ship({"C": 1}, happened=True))
+
     async def check_equal_stores():
         assert len({status.state_digest for status in await servers.wait_converged()}) == 1
 
     async def check_refusal(client):
-        with pytest.raises(distinv.VersionMismatch):
-            await client.ship({"C": 3}, happened=True, timeout=60)
+        for call in too_new:
+            with pytest.raises(distinv.VersionMismatch):
+                await client.execute([call], timeout=60)
         with pytest.raises(distinv.StaleVersion):  # The stored rejection contains the level.
             await client.set_on_hand("A", 1, if_on_hand=99)
         await check_equal_stores()
@@ -368,8 +376,8 @@ async def test_movement_that_has_happened_waits_for_the_last_upgrade(release, lo
 
         async def is_accepted():
             with suppress(distinv.VersionMismatch):  # The others must first hear of the upgrade.
-                return await client.ship({"C": 3}, happened=True, timeout=60)
+                return await client.execute(too_new, timeout=60)
 
         await eventually(is_accepted, 90, every_s=0.2)
-        assert await net(client, "C") == -3
+        assert await net(client, "C") == -len(too_new)
         await check_equal_stores()

@@ -99,4 +99,9 @@ class RandomCommands:
                     ]
                 ),
             ]
+        if self.protocol >= 9:
+            builders += [
+                lambda: calls.adjust(sku, pick([-4, 1]), happened=True, **at),
+                lambda: calls.transfer(lines, here, there, happened=True, **about),
+            ]
         return pick(builders)()

@@ -70,7 +70,8 @@ class History:
             self.sell: 9,
             self.deliver: 4,
             self.deliver_and_sell: 1,
-            self.transfer: 1,
+            self.transfer: 2,
+            self.adjust: 2,
             self.reserve: 5,
             self.release: 1,
             self.fulfill: 2,
@@ -184,12 +185,24 @@ class History:
 
     def transfer(self, key: Key, units: int) -> None:
         source = Key(key.sku, "shop" if key.location == "main" else "main")
-        time = self._time(is_exact=False)
+        happened = self._chance(0.6)
+        time = self._time(is_exact=happened)
         events = {source: Move(time, "transferred", -units), key: Move(time, "transferred", units)}
         ends = source.location, key.location
-        send = partial(self.store.transfer, {key.sku: units}, *ends, occurred_at=datetime_of(time))
+        options = {"occurred_at": datetime_of(time), "happened": happened}
+        send = partial(self.store.transfer, {key.sku: units}, *ends, **options)
         has_stock = self._has_stock(source, self._after(source, events[source]))
-        if booking := self._book(send, events, is_allowed=has_stock):
+        if booking := self._book(send, events, is_allowed=happened or has_stock):
+            self._movements.append(booking)
+
+    def adjust(self, key: Key, units: int) -> None:
+        happened = self._chance(0.6)
+        delta = units if self._chance(0.3) else -units
+        change = Move(self._time(is_exact=happened), "adjusted", delta)
+        options = {"occurred_at": datetime_of(change.time), "happened": happened}
+        send = partial(self.store.adjust, key.sku, delta, location=key.location, **options)
+        has_stock = self._has_stock(key, self._after(key, change))
+        if booking := self._book(send, {key: change}, is_allowed=happened or has_stock):
             self._movements.append(booking)
 
     # --- reservations -------------------------------------------------------------------------

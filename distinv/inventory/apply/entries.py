@@ -41,6 +41,7 @@ from distinv.inventory.ledger.ledger_index import expiry_cutoff
 from distinv.inventory.protocol.commands import (
     Command,
     check_command,
+    check_reports,
     decode_command,
     decode_command_untrusted,
     is_from_later_release,
@@ -596,6 +597,7 @@ class EntryApplier:
             if command is None or len(data) > self.limits.batch_bytes:
                 command = decode_command_untrusted(data, self.limits)  # This raises the reason.
             check_command(command, self.limits)
+            check_reports(command, self._execution.protocol)
         except InvalidRequest as error:
             if not isinstance(error, TooManyLines) and is_from_later_release(data):
                 raise _upgrade_needed(self.position.index + 1) from None

@@ -35,7 +35,7 @@ def test_shortfall_column_appears_only_while_a_level_is_short(shop, sku):
     assert shop("shortfalls", "--json").json["levels"] == []
 
 
-def test_fulfill_and_reverse_take_happened(shop, sku):
+def test_fulfill_reverse_and_adjust_take_happened(shop, sku):
     delivery = str(shop("receive", f"{sku}=1", "--json").json["seq"])
     shop("ship", f"{sku}=3")
     assert_shows_shortfall(shop("reverse", delivery, "--happened"), 1)
@@ -43,7 +43,7 @@ def test_fulfill_and_reverse_take_happened(shop, sku):
     assert_shows_shortfall(shop("fulfill", order, f"{sku}=3", "--happened"), 4)
     (level,) = shop("fulfill", order, "--happened", "--json").json["short_levels"]
     assert level["shortfall"] == 5
-    assert "unrecognized arguments" in shop("adjust", f"{sku}=-1", "--happened").err
+    assert_shows_shortfall(shop("adjust", f"{sku}=-1", "--happened"), 6)
 
 
 @pytest.mark.slow

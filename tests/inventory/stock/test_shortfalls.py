@@ -3,6 +3,7 @@
 from datetime import timedelta
 
 import pytest
+from msgspec.structs import replace
 from support.dated_shop import DatedShop, hour
 
 from distinv import (
@@ -12,6 +13,7 @@ from distinv import (
     InventoryStore,
     ItemNotEmpty,
     Limits,
+    Line,
     Rejected,
     StaleVersion,
     UnknownItem,
@@ -215,13 +217,42 @@ def test_happened_must_be_a_bool(value):
         calls.purchase({"MUG": 1}, happened=value)
 
 
-def test_transfer_cannot_have_happened():
-    with pytest.raises(TypeError, match="happened"):
-        calls.transfer({"MUG": 1}, "main", "york", happened=True)
+def test_only_a_movement_can_have_happened():
     about = commands.Metadata(occurred=commands.Happened(None))
-    transfer = commands.Transfer((commands.LineRow("MUG", 1),), "main", "york", about)
-    with pytest.raises(InvalidRequest, match="Only purchase"):
-        commands.decode_command_untrusted(commands.encode_command(commands.Command((transfer,))))
+    (overwrite,) = calls.set_on_hand("MUG", 1, force=True).operations
+    command = commands.Command((replace(overwrite, about=about),))
+    with pytest.raises(InvalidRequest, match="Only a movement"):
+        commands.decode_command_untrusted(commands.encode_command(command))
+
+
+def test_van_and_breakage_are_booked_before_their_delivery(shop):
+    shop.put_location("york")
+    shop.transfer({"MUG": 24}, "main", "york", happened=True)
+    shop.adjust("MUG", -1, reason="damaged", happened=True)
+    assert mugs(shop) == (0, 5)
+    assert shop.available("MUG") == 24
+    shop.receive({"MUG": 10})
+    assert mugs(shop) == (5, 0)
+
+
+def test_truck_that_is_received_twice_creates_no_stock(shop):
+    shop.put_location("truck", sellable=False)
+    shop.put_location("york")
+    shop.transfer({"MUG": 24}, "main", "truck", happened=True)
+    shop.transfer({"MUG": 24}, "truck", "york", happened=True)
+    with pytest.raises(InsufficientStock):
+        shop.transfer({"MUG": 24}, "truck", "york", happened=True)
+    assert shop.available("MUG") == 24
+
+
+def test_order_whose_units_a_van_took_can_follow_them(shop):
+    shop.put_location("york")
+    order = shop.reserve({"MUG": 5}, commit=True)
+    shop.transfer({"MUG": 20}, "main", "york", happened=True)
+    assert mugs(shop) == (5, 5)
+    shop.amend(order, [Line("MUG", 5, "york")])
+    assert mugs(shop) == (0, 0)
+    assert shop.available("MUG") == 15
 
 
 def sales_that_a_late_count_can_pass(stock):

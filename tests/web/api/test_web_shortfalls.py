@@ -42,8 +42,15 @@ async def test_fulfill_reverse_and_receive_take_happened(call):
 
 
 @pytest.mark.slow
-async def test_adjust_and_execute_reject_happened(call):
-    assert (await call("POST", "/adjust", SALE)).status == 400
+async def test_adjust_and_transfer_take_happened(call):
+    await call("PUT", "/locations/york", {})
+    await call("POST", "/transfer", SALE | {"source": "main", "destination": "york"})
+    await call("POST", "/adjust", {"lines": {"MUG": -1}, "happened": True})
+    assert (await call("GET", "/levels/MUG")).json["shortfall"] == 3
+
+
+@pytest.mark.slow
+async def test_execute_rejects_happened_outside_its_operations(call):
     ops = [{"op": "ship", "lines": {"MUG": 1}}]
     assert (await call("POST", "/execute", {"ops": ops, "happened": True})).status == 400
 

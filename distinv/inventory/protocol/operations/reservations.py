@@ -76,7 +76,7 @@ class ReserveFrom(BaseOperation, frozen=True, tag=24):
     kind=Kind.BACKORDER,
     reason=None,
     across=Across.REJECTED,
-    may_have_happened=True,
+    happened_since=8,
 )
 class Backorder(BaseOperation, frozen=True, tag=28):
     """Create a reservation that waits for its goods.
@@ -212,7 +212,7 @@ class ReleaseIfHeld(BaseOperation, frozen=True, tag=34):
     reason="sold",
     across=Across.REJECTED,
     may_be_late=True,
-    may_have_happened=True,
+    happened_since=8,
     bounded=True,
 )
 class Fulfill(BaseOperation, frozen=True, tag=14):
@@ -235,7 +235,7 @@ class Fulfill(BaseOperation, frozen=True, tag=14):
     reason="sold",
     across=Across.REJECTED,
     may_be_late=True,
-    may_have_happened=True,
+    happened_since=8,
 )
 class FulfillLines(BaseOperation, frozen=True, tag=26):
     """Ship a part of a reservation."""

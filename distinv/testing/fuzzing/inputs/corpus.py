@@ -172,6 +172,7 @@ def work() -> list[Call[Any]]:
         calls.put_location("stall"),
         calls.purchase({"apple": 3}, location="stall", occurred_at=_LONG_AGO, happened=True),
         calls.receive({"apple": 1}, location="stall", late="apply", happened=True),
+        calls.transfer({"apple": 1}, "stall", "main", happened=True),
         *(calls.receive({"apple": 1}) for _ in range(10)),
     ]
 

@@ -115,15 +115,24 @@ class Workload:
             arguments["if_version"] = count["version"]
         return [(name, arguments)]
 
-    def _sell_from_cart(self) -> list[Operation]:
-        """Report the sale of a unit that a cart holds, so that its expiry pays off a shortfall."""
+    def _take_from_cart(self) -> list[Operation]:
+        """Report that a cart's unit has left, so that the cart's expiry pays off a shortfall."""
         state = self._history.model.state
         carts = state.held()
         if not carts:
             return self._reserve()
         line = self._draw.one(*carts)["lines"][0]
-        sold = {line["sku"]: state.free((line["sku"], line["location"])) + 1}
-        return _one("purchase", lines=sold, location=line["location"], happened=True)
+        sku = line["sku"]
+        source = line["location"]
+        units = state.free((sku, source)) + 1
+        elsewhere = next(location for location in LOCATIONS if location != source)
+        return self._draw.one(
+            _one("purchase", lines={sku: units}, location=source, happened=True),
+            _one("adjust", lines={sku: -units}, location=source, happened=True),
+            _one(
+                "transfer", lines={sku: units}, source=source, destination=elsewhere, happened=True
+            ),
+        )
 
     def _drawn(self, draw: Draw, *names: str) -> list[Operation]:
         name = draw.one(*names)
@@ -235,6 +244,6 @@ _LATER_WORK: tuple[Callable[[Workload], list[Operation]], ...] = (
     *(Workload._order,) * 20,
     *(Workload._count,) * 16,
     *(Workload._any_several,) * 4,
-    *(Workload._sell_from_cart,) * 4,
+    *(Workload._take_from_cart,) * 4,
 )
 """The additional generators of a workload that uses every command."""
