@@ -10,7 +10,7 @@ from attrs import field, frozen
 
 from distinv._util.pickles import load_older_pickles
 from distinv.layout import Layout
-from distinv.model import LevelChange, LineError, Question, StatusCount
+from distinv.model import LevelChange, Line, LineError, Question, StatusCount
 
 
 @frozen
@@ -49,7 +49,9 @@ class ImportReport:
     """SKUs of the first 1,000 new items."""
     new_locations: tuple[str, ...] = ()
     level_change_count: int = 0
-    """Number of levels that change, based on the stock when the import started."""
+    """Number of levels that change. For a dry run or a stock list, this, `largest_changes` and
+    `totals` are predicted from the stock at the start. Otherwise, they show what this run booked.
+    """
     largest_changes: tuple[LevelChange, ...] = ()
     questions: tuple[Question, ...] = ()
     """The questions behind the rejected lines, one for each kind and subject."""
@@ -72,6 +74,11 @@ class ImportReport:
     """Summary of the run. It is `rejected` if lines were rejected and this run applied none, and
     `partial` if it applied others. Without rejected lines, it is `applied`, `previewed` for a dry
     run, or `unchanged` if no line had to be applied.
+    """
+
+    new_shortfalls: tuple[Line, ...] = ()
+    """The units that an import with `happened` adds to each level's shortfall, the largest first.
+    Check them for typing errors. `notes` names the first ten.
     """
 
     @outcome.default

@@ -13,6 +13,7 @@ from attrs import evolve
 
 from distinv._util.messages import Message, join_messages
 from distinv.errors import AnswerNeeded, InvalidQuantity
+from distinv.files.reporting import advice_to_report
 from distinv.import_report import ImportReport
 from distinv.model import Answer, Question
 
@@ -62,7 +63,16 @@ def respelled_report(report: ImportReport, spell: Spelling) -> ImportReport:
             errors[index] = evolve(error, message=explain([question]), question=question)
     questions = [respelled(question, spell) for question in report.questions]
     doubts = [respelled(doubt, spell) for doubt in report.doubts]
-    return evolve(report, errors=tuple(errors), questions=tuple(questions), doubts=tuple(doubts))
+    notes = list(report.notes)
+    if (advice := advice_to_report()) in notes:
+        notes[notes.index(advice)] = str(advice_to_report(spell({"happened": True})))
+    return evolve(
+        report,
+        errors=tuple(errors),
+        questions=tuple(questions),
+        doubts=tuple(doubts),
+        notes=tuple(notes),
+    )
 
 
 def explain(questions: Iterable[Question]) -> str:

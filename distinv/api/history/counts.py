@@ -2,17 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import NamedTuple
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple, TypeAlias
 
 from distinv.api import query_builders
+from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
 from distinv.api.history.names import COUNT
+from distinv.api.history.reading import read_command
 from distinv.api.query_builders import PreparedQuery
 from distinv.errors import InvalidRequest, VersionMismatch
+from distinv.inventory.protocol.history import LastCount
 from distinv.inventory.protocol.outcomes import CountLineRow
 from distinv.inventory.protocol.queries import CountsQuery
-from distinv.inventory.protocol.rules import LIMITS
+from distinv.inventory.protocol.rules import GRACE_US, LIMITS
+
+_Level: TypeAlias = tuple[str, str]
+_RECOUNTING_KINDS = ("apply_count", "set_on_hand", "reverse")
 
 
 class LatestCount(NamedTuple):
@@ -64,3 +70,97 @@ async def dated_lines(backend: Backend, stocktake: int) -> list[CountLineRow]:
     query: PreparedQuery[tuple[CountLineRow, ...]]
     query = PreparedQuery(CountsQuery(stocktake), lambda answer: answer.counts[0].lines)
     return [line for line in await backend.query(query) if line.seq]
+
+
+class AppliedCounts:
+    """Predicts which movements the servers will find in an applied count; see `apply.late`."""
+
+    def __init__(self, backend: Backend, *, happened: bool) -> None:
+        self._backend = backend
+        self._grace_us = 0 if happened else GRACE_US
+        self._late_us = 0
+        """The latest time at which a movement can be late."""
+        self._latest: dict[_Level, LatestCount | None] = {}
+        self._counts: dict[_Level, LatestCount | LastCount] = {}
+        self._loaded_since_us: dict[_Level, int] = {}
+        """The time back to which the ledger of a level has been searched."""
+        self._recounts: dict[tuple[int, int], dict[_Level, LastCount | None]] = {}
+        """The counts that commands have left in force, by seq and time. Partitions share seqs."""
+
+    async def load(self, earliest_us: Mapping[_Level, int]) -> None:
+        """Read the counts that may contain the movements of each level from its given time on."""
+        self._late_us = self._backend.clock_us() - self._grace_us
+        unknown = [level for level in earliest_us if level not in self._latest]
+        self._latest |= dict.fromkeys(unknown)
+        self._latest.update(await latest_counts(self._backend, unknown) or {})
+        for level, since_us in earliest_us.items():
+            count = self._latest[level]
+            if count is None or level in self._counts:
+                continue
+            if count.applied_seq:
+                self._counts[level] = count
+            elif since_us < self._loaded_since_us.get(level, count.time_us):
+                # The line of an open stocktake absorbs nothing, but may hide an applied count.
+                self._loaded_since_us[level] = since_us
+                if applied := await self._search_ledger(level, since_us):
+                    self._counts[level] = applied
+
+    def contains(self, level: _Level, time_us: int | None) -> bool:
+        """Return whether a movement with this time would leave the stock unchanged."""
+        count = self._counts.get(level)
+        if count is None or time_us is None:
+            return False
+        return time_us < count.time_us and time_us <= self._late_us
+
+    async def contains_booked(self, level: _Level, seq: int, time_us: int) -> bool:
+        """Return whether correcting the movement of a command would leave the stock unchanged."""
+        count = self._counts.get(level)
+        if count is None or time_us > count.time_us:
+            return False
+        if time_us <= count.time_us - GRACE_US:
+            return True
+        # This close to the count, the order of entry matters; see `EventTime.is_in`.
+        entered = (await _counts_after(self._backend, count.applied_seq)).get(level)
+        if entered is None or seq < entered.seq:
+            return seq < count.applied_seq
+        command = await read_command(self._backend, seq)
+        if command is None or time_us == count.time_us:
+            return False
+        is_exact = any(effect.is_exact for effect in command.effects)
+        return is_exact or time_us <= command.time_us - GRACE_US
+
+    async def _search_ledger(self, level: _Level, since_us: int) -> LastCount | None:
+        """Return a level's applied count, if that was booked or restored since a time."""
+        sku, location = level
+        cluster = self._backend.cluster_of(sku)
+        cursor = None
+        while True:
+            page = await cluster.query(
+                query_builders.ledger(sku=sku, location=location, after=cursor, newest_first=True)
+            )
+            for entry in page:
+                booked_us = time_us_of(entry.at)
+                if booked_us < since_us:
+                    return None
+                if entry.kind not in _RECOUNTING_KINDS:
+                    continue
+                stamp = entry.seq, booked_us
+                if level not in self._recounts.setdefault(stamp, {}):
+                    self._recounts[stamp] |= await _counts_after(cluster, entry.seq)
+                if level in self._recounts[stamp]:
+                    return self._recounts[stamp][level]
+            cursor = page.next
+            if cursor is None:
+                return None
+
+
+async def _counts_after(backend: Backend, seq: int) -> dict[_Level, LastCount | None]:
+    """Return the count in force at each level where a command has applied or withdrawn one."""
+    command = await read_command(backend, seq)
+    if command is None:
+        return {}
+    return {
+        (line.sku, line.location): recount.after
+        for effect in command.effects
+        for line, recount in zip(effect.lines, effect.recounts)
+    }

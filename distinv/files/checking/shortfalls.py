@@ -1,4 +1,4 @@
-"""Warn of the shortfalls that an import loses. Its rows are requests, which cannot create one."""
+"""Warn of the shortfalls that a stock list loses. Its rows cannot create one."""
 
 from __future__ import annotations
 

@@ -1,0 +1,65 @@
+"""The check and the texts that belong to the option `happened` of an import or an undo."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from distinv._util.messages import Message, join_messages
+from distinv.api.backend import Backend
+from distinv.api.history.features import Feature, all_support
+from distinv.errors import VersionMismatch
+from distinv.model import Line
+
+_SHORTFALLS_SHOWN = 10
+
+
+def can_report(backend: Backend) -> bool:
+    """Return whether an import can take `happened`. Call this after a query."""
+    return not backend.is_partitioned and all_support(backend, Feature.REPORTED_MOVES)
+
+
+def check_servers(backend: Backend) -> None:
+    """Raise VersionMismatch if a server is too old for `happened`. Call this after a query."""
+    if not all_support(backend, Feature.REPORTED_MOVES):
+        raise VersionMismatch(
+            Message(
+                "`happened` needs servers of release 0.9 for files; upgrade all servers, or omit "
+                "the option"
+            )
+        )
+
+
+def advice_to_report(option: str = "happened=True") -> Message:
+    """Return the note of an import that lacks stock, with an interface's name for the option."""
+    return Message(
+        "if the rejected goods have already moved, import them with {option}, which books the "
+        "missing units as a shortfall. Do not use it on an old undated file: goods that have been "
+        "counted since would be subtracted twice",
+        option=option,
+    )
+
+
+def new_shortfalls(growth: Mapping[tuple[str, str], int]) -> tuple[Line, ...]:
+    """Return the shortfalls that have grown, the largest first, where a typo is easiest to spot."""
+    lines = [Line(sku, units, location) for (sku, location), units in growth.items() if units > 0]
+    return tuple(sorted(lines, key=lambda line: (-line.quantity, line.sku, line.location)))
+
+
+def shortfall_note(shortfalls: Sequence[Line]) -> Message:
+    """Name the first of the new shortfalls."""
+    shown = [
+        Message(
+            "{quantity} of {sku!r} at {location!r}",
+            quantity=line.quantity,
+            sku=line.sku,
+            location=line.location,
+        )
+        for line in shortfalls[:_SHORTFALLS_SHOWN]
+    ]
+    levels = join_messages(", ", shown)
+    if len(shortfalls) > len(shown):
+        levels = Message("{example} ({count} levels in all)", example=levels, count=len(shortfalls))
+    return Message(
+        "new shortfalls: {levels}; check for typing errors and for deliveries that are not booked",
+        levels=levels,
+    )

@@ -1,0 +1,37 @@
+"""Imports of dated and reported movements into partitions."""
+
+from pathlib import Path
+
+import pytest
+from partitioned_shop import A, B, in_real_time, stocked
+from support.files.text_imports import write_lines
+
+from distinv import InvalidRequest, LevelChange
+
+pytestmark = [pytest.mark.anyio, pytest.mark.slow]
+
+HEADINGS = "reference,sku,quantity,occurred_at"
+LONG_AGO = "2001-01-01 09:00Z"
+
+
+@in_real_time
+async def test_partitioned_import_refuses_happened(tmp_path: Path) -> None:
+    path = write_lines(tmp_path, HEADINGS, f"1,{A},99,")
+    async with stocked() as (shop, _):
+        with pytest.raises(InvalidRequest, match="partitioned"):
+            await shop.import_file(path, kind="orders", happened=True)
+        assert "happened" not in str((await shop.import_file(path, kind="orders")).notes)
+
+
+@in_real_time
+async def test_counted_order_needs_stock_only_if_it_spans_partitions(tmp_path: Path) -> None:
+    async with stocked() as (shop, _):
+        await shop.set_on_hand(A, 4, force=True, reason="count")
+        path = write_lines(tmp_path, HEADINGS, f"1,{A},6,{LONG_AGO}", f"1,{B},1,{LONG_AGO}")
+        assert (await shop.import_file(path, kind="orders", dry_run=True)).refused == 2
+        rows = f"1,{A},6,{LONG_AGO}", f"2,{A},1,{LONG_AGO}", f"2,{B},1,{LONG_AGO}"
+        path = write_lines(tmp_path, HEADINGS, *rows)
+        for dry_run in (True, False):
+            report = await shop.import_file(path, kind="orders", dry_run=dry_run)
+            assert report.errors == ()
+            assert report.largest_changes == (LevelChange(B, "main", 10, 9),)
