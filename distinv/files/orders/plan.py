@@ -149,10 +149,13 @@ class Planner:
             no_longer_sold = sold_after_plan - order.units("sold", "skip")
         plan.back += _take_back_by_status(order, booked, no_longer_sold)
         due = _due_returns(comparison, by_sku(sold_after_plan), by_sku(no_longer_sold))
+        sold_lines = {row.line for row in order.of("sold")}
         # Sorting makes the command independent of the sequence of the lines.
         for row in sorted(order.of("return"), key=lambda row: (row.sku, row.location, row.sale)):
             wanted = min(row.quantity, due[row.sku])
             due[row.sku] -= wanted
+            if row.line in sold_lines:
+                row = _undated(row)
             self._plan_return(plan, order, row, wanted, balances)
         # Only an import's sale may be reversed whole. Other commands may cover several orders.
         imported = [sale.seq for sale in booked.sold_by if sale.import_id]
@@ -176,6 +179,8 @@ class Planner:
                 # Only a sale can be reversed to another location, and not the undo of a return.
                 is_sale = back.seq == PLANNED_SEQ or back.seq in source.sales
                 location = row.location if source.has_locations and is_sale else back.sold_at
+                if row.column and row.about.occurred_at_us == back.sold_us:
+                    row = _undated(row)
                 plan.back.append(back._replace(location=location, row=row))
                 wanted -= back.quantity
         if not wanted:
@@ -188,6 +193,11 @@ class Planner:
             plan.ignored[row.line] = _UNMATCHED
         else:
             plan.question = _unmatched_question(order, row, is_doubtful=is_doubtful)
+
+
+def _undated(row: ImportRow) -> ImportRow:
+    """Remove the sale's time from a return. Its goods came back later, possibly after a count."""
+    return replace(row, about=replace(row.about, occurred=None))
 
 
 def _plan_sale(comparison: Comparison) -> Plan:
