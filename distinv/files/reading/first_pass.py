@@ -263,6 +263,8 @@ class FirstPass:
     def _add(self, row: ImportRow, part: int) -> None:
         """Store a row in a `part` of the spool, unless it would overwrite an earlier line."""
         first_line = self.named.setdefault(row.location, {}).setdefault(row.sku, row.line)
+        if row.about.occurred is not None:
+            self.table.has_dated_rows = True
         item = row.item
         if item and item.scale is None and (item.unit or "").casefold() in FRACTIONAL_UNITS:
             note = Message(

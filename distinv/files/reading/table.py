@@ -70,6 +70,8 @@ class Table:
     """Questions about unused columns, dates and texts. They do not stop the import."""
     title_doubts: list[Question] = field(factory=list)
     """The doubts about the sheet's name, with which every reading starts."""
+    has_dated_rows: bool = field(default=False, init=False)
+    """Whether the first pass has found a row with a time. Otherwise, no check needs to look."""
     digest: str = ""
     is_plain: bool = True
     """Whether every imported column has one of distinv's standard headings."""

@@ -1,0 +1,128 @@
+"""Warn of lines whose goods may already be included in the stock.
+
+The servers leave out a movement that is dated before a count. They cannot do so for a return
+without a time, or for a movement before an overwrite, whose figure may or may not include it. Only
+a count can tell, so such lines are booked, and the file gets one doubt.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import partial
+from typing import NamedTuple
+
+from distinv._util.messages import Message, join_messages
+from distinv.api.backend import Backend
+from distinv.api.history.counts import latest_counts
+from distinv.files.checking.preview import Key, key_of
+from distinv.files.questions import answer
+from distinv.files.reading.import_rows import ImportRow
+from distinv.files.reading.table import Table
+from distinv.files.timing.overwrites import OverwriteSearch
+from distinv.model import Question
+
+_ITEMS_SHOWN = 5
+_PARTLY_CHECKED = Message(
+    "so much has been booked since the times in this file that only a part of it was searched for "
+    "overwrites of the stock"
+)
+
+
+class TimedLine(NamedTuple):
+    """A line that is to be booked, with the earliest time at which its goods can have moved."""
+
+    line: int
+    level: Key
+    time_us: int
+
+
+def dated_lines(rows: Iterable[ImportRow], default_us: int | None = None) -> Iterator[TimedLine]:
+    """Yield the rows that have a time, or that get the default."""
+    for row in rows:
+        if time_us := row.about.occurred_at_us or default_us:
+            yield TimedLine(row.line, key_of(row), time_us)
+
+
+async def doubt_included_lines(
+    backend: Backend,
+    table: Table,
+    dated: Callable[[], Iterable[TimedLine]],
+    undated_returns: Sequence[TimedLine] = (),
+) -> None:
+    """Add the doubt, if there is a cause. Each undated return has the time of its sale."""
+    causes = []
+    if cause := await _return_before_count(backend, undated_returns):
+        causes.append(cause)
+    if table.has_dated_rows and (cause := await _line_before_overwrite(backend, table, dated)):
+        causes.append(cause)
+    if not causes:
+        return
+    text = Message(
+        "some lines may already be in the stock, and would then count twice: {causes}. Count the "
+        "items of such lines after the import",
+        causes=join_messages("; ", causes),
+    )
+    book = answer(Message("book these lines anyway"))
+    table.doubts.append(Question("already_in_stock", "", text, (book,)))
+
+
+async def _return_before_count(backend: Backend, returns: Sequence[TimedLine]) -> Message | None:
+    """Describe the returns whose goods may have come back before a count."""
+    counted_us = await _count_times(backend, {line.level for line in returns})
+    doubtful = [line for line in returns if line.time_us < counted_us.get(line.level, 0)]
+    if not doubtful:
+        return None
+    return Message(
+        "a return has no time of its own, and its item has been counted since the sale ({lines})",
+        lines=_listed(doubtful),
+    )
+
+
+async def _line_before_overwrite(
+    backend: Backend, table: Table, dated: Callable[[], Iterable[TimedLine]]
+) -> Message | None:
+    """Describe the lines that precede an overwrite, except those that a count cancels out."""
+    earliest_us = await backend.run_blocking(partial(_earliest_times, dated()))
+    if not earliest_us:
+        return None
+    search = OverwriteSearch(backend, earliest_us)
+    await search.run()
+    if not search.is_complete:
+        table.notes.append(_PARTLY_CHECKED)
+    if not search.found_us:
+        return None
+    counted_us = await _count_times(backend, search.found_us)
+
+    def is_doubtful(line: TimedLine) -> bool:
+        return counted_us.get(line.level, 0) <= line.time_us < search.found_us.get(line.level, 0)
+
+    lines = await backend.run_blocking(partial(_listed, filter(is_doubtful, dated())))
+    if not lines:
+        return None
+    return Message("a line is dated before its stock was overwritten ({lines})", lines=lines)
+
+
+async def _count_times(backend: Backend, levels: Iterable[Key]) -> dict[Key, int]:
+    """Return the time of each level's latest count. Servers before release 0.5 report none."""
+    counts = await latest_counts(backend, sorted(levels)) or {}
+    return {level: count.time_us for level, count in counts.items()}
+
+
+def _earliest_times(lines: Iterable[TimedLine]) -> dict[Key, int]:
+    earliest_us: dict[Key, int] = {}
+    for _, level, time_us in lines:
+        if time_us <= earliest_us.get(level, time_us):
+            earliest_us[level] = time_us
+    return earliest_us
+
+
+def _listed(lines: Iterable[TimedLine]) -> Message | None:
+    """Name the first few items, each with one of its lines. Return None if there are no lines."""
+    examples: dict[str, str] = {}
+    for line, (sku, _), _ in lines:
+        if sku in examples:
+            continue
+        if len(examples) == _ITEMS_SHOWN:
+            return join_messages(", ", [*examples.values(), "…"])
+        examples[sku] = Message("{sku!r} in line {line}", sku=sku, line=line)
+    return join_messages(", ", list(examples.values())) if examples else None
