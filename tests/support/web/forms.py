@@ -65,7 +65,10 @@ class _FormReader(HTMLParser):
             form.fields[self._select] = value
         elif tag == "button" or kind == "radio":
             form.choices.append(value)
-        elif tag == "input" and kind not in ("file", "checkbox"):
+        elif kind == "checkbox":
+            if "checked" in given and "name" in given:
+                form.fields[given["name"]] = given.get("value", "on")
+        elif tag == "input" and kind != "file":
             form.fields[given["name"]] = value
             if kind == "datetime-local":
                 form.times.append(given["name"])

@@ -493,4 +493,4 @@ async def test_undo_of_an_upload_restores_a_shortfall(browser, client, kind, qua
     assert level.on_hand - level.shortfall == net
     assert "Undone." in await browser.press("Undo")
     assert (await client.level("MUG")).shortfall == 3
-    assert "Some goods are sold, but not in the books." in browser.text
+    assert "Some goods are removed or sold, but not in the books." in browser.text

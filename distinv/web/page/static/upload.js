@@ -8,6 +8,16 @@ document.addEventListener("submit", (event) => {
 });
 addEventListener("pageshow", () => (byId("working").hidden = true));
 
+// A hidden tick is still sent, so it applies if the visitor changes the kind in the preview.
+function showTicksOfKind() {
+  const kind = document.querySelector("#upload [name=kind]:checked")?.value;
+  for (const tick of document.querySelectorAll("#upload [data-kinds]")) {
+    tick.hidden = Boolean(kind) && !tick.dataset.kinds.split(" ").includes(kind);
+  }
+}
+byId("upload")?.addEventListener("change", showTicksOfKind);
+addEventListener("pageshow", showTicksOfKind);
+
 // The preview no longer shows what the visitor has chosen, so it must not be booked.
 function requireNewPreview({ currentTarget: section }) {
   const outdated = "#decision [value=book] ~ button, #questions button";

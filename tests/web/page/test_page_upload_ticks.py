@@ -1,0 +1,264 @@
+"""Uploads that report their movements, stock lists that count, and their Undo."""
+
+from __future__ import annotations
+
+import re
+from datetime import timedelta
+
+import anyio
+import pytest
+from support.web.asgi_shop import running_page
+from support.web.tab import Tab
+
+from distinv.api.history.features import Feature
+from distinv.errors import OutcomeUnknown, VersionMismatch
+from distinv.files.booking import batches
+from distinv.testing import MemoryCluster, jumping_clock
+from distinv.web.page.cluster_clock import ClusterClock
+from distinv.web.page.visit import Visit
+
+pytestmark = [pytest.mark.anyio, pytest.mark.slow]
+
+LIST = "sku,on_hand\nMUG,50\n"
+DELIVERY = "sku,quantity\nMUG,5\n"
+TOO_MANY = {"orders": "order,sku,quantity\nA,MUG,12\n", "adjust": "sku,quantity\nMUG,-12\n"}
+ANYWAY = "Take back the rest anyway"
+
+
+@pytest.fixture
+def anyio_backend():
+    return jumping_clock("asyncio")
+
+
+@pytest.fixture
+async def client(no_saved_layouts):
+    async with MemoryCluster(1) as cluster, cluster.client() as client:
+        await client.put_item("MUG")
+        await client.receive({"MUG": 10})
+        yield client
+
+
+@pytest.fixture
+async def tab(client):
+    async with running_page(client) as (app, _):
+        yield Tab(app)
+
+
+@pytest.fixture
+def older_servers(monkeypatch):
+    monkeypatch.setattr(Visit, "has_server_before", lambda _, new: new >= Feature.REPORTED_MOVES)
+
+
+async def preview(tab, file, kind, **fields):
+    await tab.open("/ui/files")
+    return await tab.form("upload").submit(tab, file, kind=kind, **fields)
+
+
+async def book(tab, file, kind, **fields):
+    await preview(tab, file, kind, **fields)
+    return await tab.form("book").submit(tab)
+
+
+async def interrupt_booking(tab, monkeypatch):
+    async def fail(*_args, **_options):
+        raise OutcomeUnknown("No response.")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(batches.BatchImport, "send", fail)
+        await tab.form("book").submit(tab)
+
+
+async def mugs(client):
+    level = await client.level("MUG")
+    return level.on_hand - level.shortfall
+
+
+async def count(client, quantity):
+    await client.set_on_hand("MUG", quantity, reason="count", force=True)
+
+
+async def minutes_ago(client, minutes):
+    (latest,) = await client.ledger(limit=1, newest_first=True)
+    return latest.at - timedelta(minutes=minutes)
+
+
+async def just_now(client):
+    return (await minutes_ago(client, 2)).isoformat(timespec="seconds")
+
+
+async def enter_past_sale(client):
+    await client.purchase({"MUG": 3}, occurred_at=await minutes_ago(client, 600))
+
+
+@pytest.mark.parametrize("kind", TOO_MANY)
+async def test_upload_reports_and_names_its_new_shortfalls(client, tab, kind):
+    shown = "New shortfalls.* MUG main 2 "
+    assert re.search(shown, await preview(tab, TOO_MANY[kind], kind))
+    assert re.search(shown, await tab.form("book").submit(tab))
+    assert await mugs(client) == -2
+
+
+@pytest.mark.parametrize("kind", TOO_MANY)
+async def test_upload_without_the_field_asks_and_names_the_tick(client, tab, kind):
+    assert "tick “These movements" in await tab.upload(TOO_MANY[kind], kind)
+    assert not re.search("happened=|--happened|`happened", tab.text)
+    assert "happened" not in tab.form("header").fields
+    await tab.form("header").submit(tab, happened="yes")
+    await tab.form("book").submit(tab)
+    assert await mugs(client) == -2
+
+
+async def test_upload_to_older_servers_asks_and_offers_no_tick(tab, older_servers):
+    text = await preview(tab, TOO_MANY["adjust"], "adjust", happened="yes")
+    assert "Not enough stock" in text
+    assert "happened" not in text.replace("It happened earlier", "")
+
+
+async def test_upload_returns_to_its_preview_if_the_servers_cannot_report(client, tab, monkeypatch):
+    async def refuse(*_args, **_options):
+        raise VersionMismatch("Upgrade the servers.")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(batches.BatchImport, "send", refuse)
+        assert "need an upgrade" in await book(tab, DELIVERY, "adjust")
+    assert "happened" not in tab.form("header").fields
+    await tab.form("book").submit(tab)
+    assert await mugs(client) == 15
+
+
+async def test_failed_upload_form_keeps_its_ticks(tab):
+    assert "The file is empty" in await preview(tab, "", "set", on_shelves="")
+    assert tab.form("upload").fields.keys() & {"happened", "on_shelves"} == {"happened"}
+
+
+@pytest.mark.parametrize("is_typed", [True, False])
+@pytest.mark.parametrize("kind", ["receive", "orders"])
+async def test_unticked_upload_waits_until_a_count_can_absorb_it(client, tab, kind, is_typed):
+    await count(client, 15)
+    time = await just_now(client)
+    file = f"reference,sku,quantity,occurred_at\nA,MUG,5,{'' if is_typed else time}\n"
+    refusal = await book(tab, file, kind, happened="", arrived_at=time if is_typed else "")
+    await anyio.sleep(60 * int(re.search(r"Book again in (\d) min", refusal)[1]))
+    assert "Booked: 1 line." in await tab.form("book").submit(tab)
+    assert await mugs(client) == 15
+
+
+async def test_upload_to_older_servers_waits_only_for_a_count(client, tab, older_servers):
+    time = await just_now(client)
+    assert "Booked: 1 line." in await book(tab, DELIVERY, "receive", arrived_at=time)
+    await count(client, 20)
+    assert "counted since. Book again" in await book(tab, DELIVERY, "adjust", arrived_at=time)
+    assert await mugs(client) == 20
+
+
+async def test_continued_upload_is_absorbed_by_a_later_count_at_once(client, tab, monkeypatch):
+    await preview(tab, DELIVERY, "receive")
+    await interrupt_booking(tab, monkeypatch)
+    await anyio.sleep(30)
+    await count(client, 15)
+    assert "Booked: 1 line." in await tab.press("Continue booking")
+    assert await mugs(client) == 15
+
+
+async def test_count_during_an_unticked_upload_calls_for_a_recount(client, tab, monkeypatch):
+    send = batches.BatchImport.send
+
+    async def count_and_send(*args, **options):
+        await count(client, 15)
+        await send(*args, **options)
+
+    monkeypatch.setattr(batches.BatchImport, "send", count_and_send)
+    await book(tab, DELIVERY, "receive", happened="", arrived_at=await just_now(client))
+    assert "Count them again." in tab.text
+
+
+@pytest.mark.parametrize("listed", [50, 10])
+async def test_stock_list_is_a_count_until_it_is_undone(client, tab, listed):
+    text = await preview(tab, f"sku,on_hand\nMUG,{listed}\n", "set")
+    assert re.search(f"Total units: main {listed}", text)
+    assert ("Largest changes" in text) == (listed != 10)
+    assert "occurred_at" not in await tab.form("book").submit(tab)
+    await enter_past_sale(client)
+    assert await mugs(client) == listed
+    assert "Undone." in await tab.press("Undo")
+    assert await mugs(client) == 7
+
+
+@pytest.mark.parametrize("where", ["upload", "preview"])
+async def test_stock_list_without_the_field_overwrites(client, tab, where):
+    if where == "upload":
+        await tab.upload(LIST)
+    else:
+        await preview(tab, LIST, "set")
+        await tab.press("Use these details")
+    await tab.form("book").submit(tab)
+    await enter_past_sale(client)
+    assert await mugs(client) == 47
+
+
+async def test_repeated_stock_list_includes_a_sale_just_before_it(client, tab, monkeypatch):
+    now_us = ClusterClock.now_us
+    monkeypatch.setattr(ClusterClock, "now_us", lambda clock: now_us(clock) - 200_000)
+    for _ in range(3):
+        await client.purchase({"MUG": 7})
+        await book(tab, LIST, "set")
+        assert await mugs(client) == 50
+
+
+async def test_interrupted_stock_list_keeps_the_sales_since_its_upload(client, tab, monkeypatch):
+    await preview(tab, LIST, "set")
+    await anyio.sleep(5)
+    await client.purchase({"MUG": 1})
+    await tab.form("header").submit(tab, reference="May")
+    await interrupt_booking(tab, monkeypatch)
+    await client.purchase({"MUG": 2})
+    await tab.press("Continue booking")
+    assert await mugs(client) == 47
+
+
+async def test_counted_stock_list_confirms_the_doubt_about_its_dates(client, tab):
+    file = f"sku,on_hand,Date\nMUG,50,{(await minutes_ago(client, 0)).date()}\n"
+    assert "Questions about this file" in await preview(tab, file, "set")
+    await tab.form("book").submit(tab)
+    assert "Questions about this file" not in await preview(tab, file, "set")
+
+
+async def test_stock_list_with_a_column_of_times_says_that_the_tick_is_unused(tab):
+    assert "does not apply" in await preview(tab, "sku,on_hand,occurred_at\nMUG,5,\n", "set")
+
+
+@pytest.mark.parametrize(("file", "kind"), [(DELIVERY, "receive"), ("sku,on_hand\nMUG,15", "set")])
+async def test_undo_asks_and_then_takes_back_the_rest_once(client, tab, file, kind):
+    await book(tab, file, kind)
+    await anyio.sleep(1)
+    await client.purchase({"MUG": 13})
+    assert "Undone, except" in await tab.press("Undo")
+    assert await mugs(client) == 0
+    take_back = tab.button(ANYWAY)
+    for _ in range(2):
+        assert "Undone." in await take_back()
+        assert await mugs(client) == -3
+    assert "not in the books" in tab.text
+
+
+async def test_undo_does_not_offer_units_that_were_overwritten(client, tab):
+    await book(tab, DELIVERY, "receive")
+    await client.set_on_hand("MUG", 1, force=True)
+    assert "Undone, except" in await tab.press("Undo")
+    assert ANYWAY not in tab.text
+
+
+@pytest.mark.parametrize("earlier_undos", [0, 1])
+async def test_rest_stays_once_a_new_upload_relies_on_it(client, tab, earlier_undos):
+    for _ in range(earlier_undos):
+        await book(tab, DELIVERY, "receive")
+        await tab.press("Undo")
+    await book(tab, DELIVERY, "receive")
+    await client.purchase({"MUG": 13})
+    await tab.press("Undo")
+    take_back = tab.button(ANYWAY)
+    await preview(tab, DELIVERY, "receive")
+    await tab.form("answer").submit(tab, **tab.choice("[Oo]nly"))
+    await tab.form("book").submit(tab)
+    assert "booked again since" in await take_back()
+    assert await mugs(client) == 2
