@@ -76,9 +76,9 @@ def blocks(path: Path) -> list[Block]:
 
 
 @cache
-def guide(name: str) -> Any:
+def guide(name: str, page: str = "use/howto.md") -> Any:
     """Return the function with this name from the how-to guides."""
-    (block,) = [block for block in blocks(DOCS / "use/howto.md") if f"def {name}(" in block.text]
+    (block,) = [block for block in blocks(DOCS / page) if f"def {name}(" in block.text]
     return block.execute()[name]
 
 

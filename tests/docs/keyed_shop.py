@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from contextlib import ExitStack, contextmanager
-from functools import cache
+from functools import cache, partial
 
+import httpx
 import pytest
 from anyio.from_thread import start_blocking_portal
+from support.web.asgi_caller import Caller
 
 from distinv import new_key
 from distinv._util.eventloop import steady_loop
@@ -16,6 +18,7 @@ from distinv.cli.options import CLUSTER_VARIABLE
 from distinv.credentials import make_claims, write_credential
 from distinv.sync.client import borrow
 from distinv.testing import MemoryCluster
+from distinv.web import make_app
 from distinv.wire.key_file import KEY_VARIABLE
 from distinv.wire.keyring import make_credential
 
@@ -53,6 +56,19 @@ class KeyedCluster:
         """Return a blocking client with the given rights and locations."""
         path = self.credential(may, *locations)
         return borrow(self._enter(self._cluster.client(path.stem, key=path)), self._portal)
+
+    def http(self, may):
+        """Return an `httpx.Client` for an HTTP API with the given rights."""
+        client = self._enter(self._cluster.client(None, key=self.credential(may)))
+        app = make_app(client, hosts=["localhost"])
+
+        def forward(request):
+            call = partial(Caller(app, **request.headers), body=request.content)
+            response = self._portal.call(call, request.method, request.url.raw_path.decode())
+            return httpx.Response(response.status, content=response.body)
+
+        http = httpx.Client(base_url="http://localhost", transport=httpx.MockTransport(forward))
+        return self._stack.enter_context(http)
 
     def run(self, credential, *arguments):
         """Run `distinv` on the in-memory network, and return its exit status."""

@@ -54,6 +54,32 @@ def test_transit_moves_goods_once_if_both_ends_count_before_the_paperwork(office
 
 
 @pytest.mark.slow
+def test_truck_leaves_before_its_delivery_note_but_cannot_arrive_twice(office):
+    guide("dispatch")(office, "truck", {"MUG": 12}, "main", "hamburg", hours_ago(5))
+    guide("arrive")(office, "truck", {"MUG": 12}, "hamburg", hours_ago(1))
+    with pytest.raises(InsufficientStock):
+        guide("arrive")(office, "truck", {"MUG": 12}, "hamburg", hours_ago(1), part=2)
+    office.receive({"MUG": 30}, occurred_at=hours_ago(9))
+    assert stock(office, "MUG") == {"main": 18, "hamburg": 12}
+
+
+@pytest.mark.slow
+def test_amend_moves_an_order_whose_goods_a_truck_has_taken(office):
+    office.receive({"MUG": 10})
+    office.reserve({"MUG": 4}, commit=True)
+    guide("dispatch")(office, "truck", {"MUG": 8}, "main", "hamburg", None)
+    guide("arrive")(office, "truck", {"MUG": 8}, "hamburg", None)
+    assert office.level("MUG").shortfall == 2
+    assert office.available("MUG") == 8
+
+    (order,) = office.iter_reservations(sku="MUG")
+    office.amend(order, [Line("MUG", 2, "main"), Line("MUG", 2, "hamburg")])
+    assert office.level("MUG").shortfall == 0
+    assert office.available("MUG") == 6
+    assert stock(office, "MUG") == {"main": 2, "hamburg": 8}
+
+
+@pytest.mark.slow
 def test_counted_over_delivery_is_received_once_and_settles_only_its_order(
     office, sign_in, tmp_path
 ):
@@ -106,7 +132,7 @@ def test_return_to_a_supplier_is_subtracted_once_after_a_count(office, sign_in):
     clerk = sign_in("warehouse", "main")
     clerk.receive({"MUG": 20}, occurred_at=hours_ago(9))
     count(clerk, {"MUG": 15})
-    clerk.adjust({"MUG": -5}, reason="returned", occurred_at=hours_ago(1))
+    clerk.adjust({"MUG": -5}, reason="returned", occurred_at=hours_ago(1), happened=True)
     assert stock(office, "MUG") == {"main": 15}
     assert sum(entry.breakdown.get("received", 0) for entry in clerk.iter_ledger()) == 15
 

@@ -62,6 +62,7 @@ class HttpTill:
         self.time = time
         self.sales = []
         self.app = None
+        self.rights = ["read", "sell"]
         self._guide = {}
         section = MANUAL.read_text("utf-8").partition("## A till\n")[2]
         exec(section.partition("```python")[2].partition("```")[0], self._guide)
@@ -78,11 +79,16 @@ class HttpTill:
                 quantity=quantity,
                 location="main",
                 time=self.time.now(),
+                is_void=False,
                 booked_in=None,
                 problem=None,
             )
             self.sales.append(sale)
         self.time.skip(seconds=30)
+
+    def void(self, number):
+        self.sales[number].is_void = True
+        self.sales[number].booked_in = None
 
     def problems(self):
         return {sale.sku: sale.problem for sale in self.sales if sale.problem}
@@ -107,7 +113,7 @@ def till(monkeypatch):
 
 @asynccontextmanager
 async def web_server(cluster, till, timeout=60):
-    credential = make_credential(KEY, make_claims("front", ["read", "sell"]))
+    credential = make_credential(KEY, make_claims("front", till.rights))
     async with cluster.client(None, key=credential, timeout=timeout) as client:
         till.app = make_app(client, hosts=["localhost"])
         yield
@@ -181,6 +187,52 @@ async def test_till_books_each_sale_once_through_an_outage_a_count_and_a_restore
         assert await stock(office) == {"BAG": -1, "MUG": 6}
         assert await units_sold(office) == 15
         assert till.problems() == {}
+
+
+@pytest.mark.parametrize("days", [0, 9])
+async def test_till_books_returns_and_voids_once_through_a_count_and_a_restore(
+    till, tmp_path, days
+):
+    till.rights += ["receive", "count"]
+    async with servers(tmp_path / "old", till) as office:
+        await office.put_item("MUG")
+        await office.receive({"MUG": 10})
+        till.sell(MUG=30)
+        till.sell(MUG=3)
+        till.sell(MUG=-1)
+        await till.send()
+        assert await stock(office) == {"MUG": -22}
+        await count_mugs(office, 8, till.time.now())
+    back_up(tmp_path / "old/node-1", tmp_path / "backup")
+    restore(tmp_path / "backup", tmp_path / "new/node-1")
+
+    till.sell(MUG=-2)
+    till.sell(MUG=-50)
+    till.sell(MUG=4)
+    for folder in "old", "new":
+        async with servers(tmp_path / folder, till) as office:
+            till.time.skip(days=days)
+            for _ in range(2):  # As if the responses were lost.
+                for mistake in 0, 4, 5:
+                    till.void(mistake)
+                await till.send()
+                assert till.problems() == {}
+                assert await stock(office) == {"MUG": 10}
+            causes = [entry.breakdown async for entry in office.iter_ledger()]
+            assert sum(cause.get("sold", 0) for cause in causes) == -3
+            assert sum(cause.get("returned", 0) for cause in causes) == 3
+
+
+async def test_till_without_further_rights_voids_a_sale_but_shows_a_return(till, tmp_path):
+    async with servers(tmp_path, till) as office:
+        await office.put_item("MUG")
+        await office.receive({"MUG": 10})
+        till.sell(MUG=-1)
+        till.sell(MUG=3)
+        till.void(1)
+        await till.send()
+        assert await stock(office) == {"MUG": 10}
+        assert "receive" in till.problems()["MUG"]
 
 
 async def test_till_does_not_repeat_a_sale_that_may_be_archived(till, tmp_path):
