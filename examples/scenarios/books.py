@@ -105,6 +105,8 @@ class Books:
     results: list[OrderResult] = field(factory=list)
     problems: list[str] = field(factory=list)
     stopwatch: Stopwatch = field(factory=Stopwatch)
+    imports_happened: bool = False
+    """Whether imports report their movements, and so may exceed the stock."""
     _last_seq: dict[int, int] = field(factory=dict)
     """The most recent seq returned to each terminal."""
     _imported: dict[int, Counter[str]] = field(factory=dict)
@@ -197,6 +199,8 @@ class Books:
         model = StockModel(dict(self.opening))
         for _, movement, settled in sorted(self._history(), key=itemgetter(0)):
             short = model.shortages_for(movement)
+            if settled is None and self.imports_happened:
+                short = {}
             if not short:
                 model.apply(movement)
             if settled is not None:
@@ -277,6 +281,8 @@ async def _read_ledger(inventory: InventoryClient) -> dict[str, dict[int, Counte
     """Return all stock changes in the ledger, by reference, seq and SKU."""
     found: dict[str, dict[int, Counter[str]]] = {}
     async for line in inventory.iter_ledger():
+        if line.kind == "shortfall":  # The model shows a shortfall as negative stock.
+            continue
         seqs = found.setdefault(line.reference or "", {})
         seqs.setdefault(line.seq, Counter())[line.sku] += line.delta
     return found

@@ -6,9 +6,9 @@ While it was offline, the till kept selling and wrote its orders to a file. Back
 the file as one import in which each order is atomic. It cannot tell whether the upload succeeded,
 so it uploads the file again.
 
-Some orders can no longer be filled, because an item is sold out or unknown. The import must report
-their line numbers and apply all other orders, while other tills keep selling. The example checks
-both import reports, the ledger, and a replay of all orders.
+The goods have left, so the import passes `happened=True`. It books even the sales of an item whose
+delivery is entered afterwards, and rejects only orders with an unknown item. Other tills keep
+selling. The example checks both import reports, the ledger, and a replay of all orders.
 
 Finally, a market stall's shelf is counted before its till uploads. Because the sales carry their
 times, they reach the ledger without being subtracted a second time.
@@ -29,7 +29,7 @@ from pathlib import Path
 from random import Random
 
 from attrs import define, field
-from books import Books
+from books import Books, Movement
 from stage import Log, Report, describe, make_parser, positive, run_example, run_servers, show
 from trading import open_shop, trading
 
@@ -37,7 +37,7 @@ from distinv.model import ImportReport
 from distinv.testing.processes import ServerProcesses
 
 SHELF = tuple(f"ITEM-{number}" for number in range(1, 201))
-OPENING = dict.fromkeys(SHELF, 1_000_000) | {"RUNS-OUT": 15}
+OPENING = dict.fromkeys(SHELF, 1_000_000) | {"RUNS-OUT": 1}
 UNKNOWN_SKU = "UNHEARD-OF"
 TILL_PAUSE_S = 0.02
 
@@ -51,29 +51,28 @@ class Queue:
     sold: dict[str, dict[str, int]] = field(factory=dict)
     """Expected stock changes, by reference and SKU."""
     unfillable: list[int] = field(factory=list)
-    """Line numbers of all orders that cannot be filled."""
+    """Line numbers of all orders with an unknown item."""
 
     @classmethod
     def fill(cls, orders: int) -> Queue:
         """Generate orders. Every 25th includes a scarce or unknown item."""
-        queue, random, left = cls(), Random(orders), dict(OPENING)
+        queue = cls()
+        random = Random(orders)
         for number in range(1, orders + 1):
             skus = random.sample(SHELF, random.randint(1, 5))
             if number % 25 == 0:
                 skus.insert(random.randint(0, len(skus)), random.choice(("RUNS-OUT", UNKNOWN_SKU)))
             lines = {sku: random.randint(1, 6) for sku in skus}
-            queue._add(f"parked-{number}", lines, left)
+            queue._add(f"parked-{number}", lines)
         return queue
 
-    def _add(self, reference: str, lines: dict[str, int], left: dict[str, int]) -> None:
+    def _add(self, reference: str, lines: dict[str, int]) -> None:
         first = len(self.rows) + 2  # Line 1 is the header.
         self.rows += [(reference, sku, quantity) for sku, quantity in lines.items()]
-        if any(quantity > left.get(sku, 0) for sku, quantity in lines.items()):
+        if UNKNOWN_SKU in lines:
             self.unfillable += range(first, first + len(lines))
             return
         self.sold[reference] = {sku: -quantity for sku, quantity in lines.items()}
-        for sku, quantity in lines.items():
-            left[sku] -= quantity
 
     def write(self, path: Path) -> None:
         with path.open("w", encoding="utf-8", newline="") as file:
@@ -83,7 +82,8 @@ class Queue:
 
 
 async def upload_offline_orders(options: argparse.Namespace, log: Log) -> Report:
-    queue, books = Queue.fill(options.orders), Books(OPENING)
+    queue = Queue.fill(options.orders)
+    books = Books(OPENING, imports_happened=True)
     async with run_servers(options, "offline-till", books.problems) as servers:
         async with servers.client("manager") as manager:
             await open_shop(manager, dict.fromkeys(OPENING, ""), OPENING)
@@ -92,6 +92,12 @@ async def upload_offline_orders(options: argparse.Namespace, log: Log) -> Report
             servers, books, SHELF, options.terminals, options.timeout, pause_s=TILL_PAUSE_S
         ):
             reports = [await upload(servers, queue, options.timeout) for _ in ("first", "again")]
+        async with servers.client("manager") as manager:
+            level = await manager.level("RUNS-OUT")
+            log(f"the books lack {level.shortfall} sold units")
+            delivery = Movement("receive", "late note", {"RUNS-OUT": options.orders})
+            receipt = await manager.receive(delivery.lines, reference=delivery.reference)
+            books.enter(delivery, receipt)
         statuses, digest = await books.close(servers, queue.sold)
         books.problems += await upload_after_count(servers, options.timeout, log)
     for each in reports:
@@ -105,11 +111,12 @@ async def upload_offline_orders(options: argparse.Namespace, log: Log) -> Report
     report = describe(statuses, digest, books.problems) | {
         "parked_orders": options.orders,
         "met": len(queue.sold),
+        "shortfall": level.shortfall,
         "lines": len(queue.rows),
         "applied": [each.applied for each in reports],
         "replayed": [each.replayed for each in reports],
         "refused_lines": [error.line for error in reports[0].errors],
-        "orders_meanwhile": len(books.results),
+        "orders_meanwhile": len(books.results) - 1,  # Without the late delivery.
         "terminals": options.terminals,
         "election": options.election,
         "backend": options.backend,
@@ -126,7 +133,11 @@ async def upload(servers: ServerProcesses, queue: Queue, timeout: float | None) 
         queue.write(path)
         async with servers.client("till-offline", timeout=timeout) as inventory:
             return await inventory.import_file(
-                path, kind="orders", import_id="till-offline, Monday", on_error="skip"
+                path,
+                kind="orders",
+                import_id="till-offline, Monday",
+                on_error="skip",
+                happened=True,
             )
 
 
@@ -143,7 +154,11 @@ async def upload_after_count(
         for number, units in enumerate(sales):
             key = f"market-{number}"
             await inventory.purchase(
-                {sku: units}, location="market", occurred_at=sold_at, idempotency_key=key
+                {sku: units},
+                location="market",
+                occurred_at=sold_at,
+                idempotency_key=key,
+                happened=True,
             )
         on_hand = (await inventory.level(sku, "market")).on_hand
     log(f"{left} units were counted at the market, and {on_hand} are on hand after the upload")

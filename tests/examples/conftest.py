@@ -14,11 +14,12 @@ from anyio.from_thread import start_blocking_portal
 
 from distinv.testing.processes import ServerProcesses
 
-EXPECTED_WARNINGS = ("the peer belongs to cluster", "the cluster '")
+EXPECTED_WARNINGS = ("the peer belongs to cluster", "the cluster '", "of 'RUNS-OUT' at")
 """Fragments of warnings that are expected.
 
 A server from another test may still send to a port that a client of this run has been assigned.
 Clients also warn when there is no leader, which these scripts cause, or when a busy leader is slow.
+The upload of a till's orders warns of the shortfall that it is meant to leave.
 """
 
 

@@ -182,12 +182,13 @@ def test_stocktake_finds_differences_while_tills_sell(run_example: RunExample) -
 @pytest.mark.slow
 def test_order_upload_applies_repeated_upload_once(run_example: RunExample) -> None:
     report = run_example(
-        order_upload, "--servers", 1, "--orders", 50, "--terminals", 2, "--backend", "trio"
+        order_upload, "--servers", 1, "--orders", 100, "--terminals", 2, "--backend", "trio"
     )
     applied, replayed = report["applied"], report["replayed"]
     assert applied[0] == replayed[1] == report["lines"] - len(report["refused_lines"])
     assert applied[1] == replayed[0] == 0
     assert report["met"] < report["parked_orders"]
+    assert report["shortfall"] > 0
 
 
 @pytest.mark.slow
