@@ -94,6 +94,7 @@ async def enter_past_sale(client):
 async def test_upload_reports_and_names_its_new_shortfalls(client, tab, kind):
     shown = "New shortfalls.* MUG main 2 "
     assert re.search(shown, await preview(tab, TOO_MANY[kind], kind))
+    assert "Give an old file its time" in tab.text
     assert re.search(shown, await tab.form("book").submit(tab))
     assert await mugs(client) == -2
 
@@ -214,6 +215,22 @@ async def test_interrupted_stock_list_keeps_the_sales_since_its_upload(client, t
     await client.purchase({"MUG": 2})
     await tab.press("Continue booking")
     assert await mugs(client) == 47
+
+
+async def test_corrected_line_of_a_counted_stock_list_is_a_count(client, tab):
+    await book(tab, "sku,on_hand\nCUP,1\nJUG,2\nMUG,fifty\n", "set")
+    await tab.open(tab.links("Download the rejected")[0])
+    await book(tab, tab.html.replace("fifty", "50"), "set")
+    await enter_past_sale(client)
+    assert await mugs(client) == 50
+
+
+async def test_undo_of_a_counted_stock_list_restores_a_shortfall(client, tab):
+    await client.ship({"MUG": 13}, happened=True)
+    assert "clears the record" in await book(tab, LIST, "set")
+    assert await mugs(client) == 50
+    await tab.press("Undo")
+    assert await mugs(client) == -3
 
 
 async def test_counted_stock_list_confirms_the_doubt_about_its_dates(client, tab):
