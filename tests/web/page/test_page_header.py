@@ -375,11 +375,9 @@ async def test_time_and_reference_of_an_upload_can_be_changed_in_the_preview(cli
 
 
 @pytest.mark.slow
-async def test_delivery_file_of_three_minutes_ago_waits_until_a_count_can_absorb_it(client, tab):
+async def test_delivery_file_of_three_minutes_ago_is_absorbed_by_a_later_count(client, tab):
     await client.set_on_hand("MUG", 52, location="york", reason="count", force=True)
     await preview(tab, "sku,quantity\nMUG,2\n", arrived_at=tab.typed(3 / 60))
-    refusal = await tab.form("book").submit(tab)
-    await anyio.sleep(60 * int(re.search(r"Book again in (\d) min", refusal)[1]))
     assert "Booked: 1 line." in await tab.form("book").submit(tab)
     assert await mugs(client) == [1, 50, 52]
 
