@@ -272,6 +272,7 @@ def test_every_option_can_be_spelled_for_a_shell_and_a_query_string(store, run, 
         "negative_stock": "zero",
         "new_item_scale": 3,
         "guess": False,
+        "happened": True,
     }
     no_answers = {"path", "kind", "import_id", "progress", "count", "refused_to", "layout"}
     assert set(inspect.signature(store.import_file).parameters) == {*options, *no_answers}
