@@ -12,7 +12,7 @@ from distinv.api.history.features import Feature
 from distinv.api.till_claims import is_claim
 from distinv.errors import DistinvError, InvalidRequest, ReservationClosed, UnknownReservation
 from distinv.model import MAIN, Cursor, Item, Level, Line, Page, Reservation, ReservationState
-from distinv.web.page import header, till_claims
+from distinv.web.page import header, queued, till_claims
 from distinv.web.page.language import FormError
 from distinv.web.page.listing import (
     Fetch,
@@ -97,6 +97,7 @@ async def _order(visit: Visit) -> Response:
         goods=_goods_of(lines),
         is_short=any(line.is_short for line in lines),
         oversold_at=_oversold_locations(visit, lines),
+        can_report=queued.can_report(visit),
         may_advance=order.state in _OPEN and visit.may("sell", locations),
     )
 

@@ -10,7 +10,7 @@ from starlette.responses import Response
 
 from distinv.errors import DistinvError, InsufficientStock, NotFound
 from distinv.model import Item, Line
-from distinv.web.page import header
+from distinv.web.page import header, reporting
 from distinv.web.page.booking import Booking, read_booking
 from distinv.web.page.language import FormError
 from distinv.web.page.listing import ROWS, page_number
@@ -85,7 +85,7 @@ async def _return(visit: Visit) -> Response:
 
 async def _take_back(
     visit: Visit, sale: Booking, lines: list[Line] | None, key: str
-) -> header.Booked:
+) -> reporting.Booked:
     """Book the return of `lines`, or of all that is left, as the form's header describes it."""
     to = visit.form.get("to", "")  # This is "at LOCATION", "nowhere", or else the original place.
     location = to.removeprefix("at ") if to.startswith("at ") else None
@@ -135,6 +135,7 @@ async def _may_be_counted(visit: Visit, booking: Booking) -> bool:
 
 async def _undo(visit: Visit) -> Response:
     """Reverse a command as a mistake. Where it matters, first ask if sold goods came back."""
+    _ = visit.language
     seq = visit.number("seq")
     answer = visit.form.get("returned")
     needs_recount = False
@@ -148,13 +149,19 @@ async def _undo(visit: Visit) -> Response:
         if answer == "yes":
             undo_seq, needs_recount = await _take_back(visit, booking, None, key)
         else:
-            receipt = await visit.client.reverse(seq, reason="correction", idempotency_key=key)
+            receipt = await visit.client.reverse(
+                seq,
+                reason="correction",
+                happened=reporting.is_confirmed(visit),
+                idempotency_key=key,
+            )
             undo_seq = receipt.seq
         await visit.catch_up(undo_seq)
     except FormError as error:
         visit.fail(error)
         return visit.render("undo", shortages=(), may_retry=False, sale=booking)
     except InsufficientStock as error:
+        reporting.offer(visit, error.shortages, _("Was the whole booking a mistake?"))
         is_ordered = len(visit.ordered_obstacles(error)) == len(error.shortages)
         return visit.render(
             "undo", 409, shortages=error.shortages, is_ordered=is_ordered, may_retry=False

@@ -163,6 +163,8 @@ class Visit:
         """The command that the "Booked" notice describes."""
         self.questioned = ""
         """The quantity that the visitor must confirm."""
+        self.offer = ""
+        """The question with which a refused form offers to book anyway. See `reporting`."""
         self._keys, self._routes = keys, routes
         self._problem, self._status = "", 200
         self._received_s = anyio.current_time()
@@ -293,7 +295,7 @@ class Visit:
         return f"{shown} {rest}"
 
     def is_oversold(self, sku: str, location: str) -> bool:
-        """Return whether units of a level are sold, but not in the books."""
+        """Return whether units of a level are removed or sold, but not in the books."""
         copy = self.stock.copy
         return copy.level(sku, location).shortfall + copy.till_claims.units(sku, location).total > 0
 
@@ -525,7 +527,7 @@ class Visit:
         else:
             text = _("Not booked: not enough stock of {skus}.", skus=skus)
         if any(self.is_oversold(short.sku, short.location) for short in error.shortages):
-            hint = _("Some of these goods are sold, but not in the books. See the item's page.")
+            hint = _("Some of them are removed or sold, but not in the books. See the item's page.")
             return f"{text} {hint}"
         return text
 

@@ -73,9 +73,8 @@ _PHONE_SCRIPT = """
 """
 _SETTLE = """async () => {
     for (let attempt = 0; attempt < 1500; attempt++) {
-      const reasons = [...document.querySelectorAll("#bookings .warn p")];
-      const isBusy = document.querySelector("[aria-busy=true], #waiting:not([hidden])");
-      if (!isBusy && reasons.every((reason) => reason.textContent)) return;
+      const busy = "[aria-busy=true], #waiting:not([hidden]), #bookings .warn";
+      if (!document.querySelector(busy)) return;
       retryNow();
       await new Promise((resolve) => setTimeout(resolve, 20));
     }
@@ -128,7 +127,7 @@ class Phone:
         self.page.evaluate("shifts => moveClocks(shifts)", [calendar_s * 1000, stopwatch_s * 1000])
 
     def settle(self):
-        """Wait until every entry is booked, refused, or postponed with a reason."""
+        """Wait until every entry is booked or refused."""
         self.page.evaluate(_SETTLE)
 
     def reconnect(self):

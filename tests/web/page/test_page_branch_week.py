@@ -59,7 +59,7 @@ def settle_a_shortfall_by_counting(clerk, office):
     office.purchase({"SHIRT": 5}, location="leeds", happened=True, occurred_at=day(0))
     expect(clerk.page.locator("main")).to_contain_text("Enter the missing delivery")
     clerk.look("01-stock")
-    clerk.click("Show these sales")
+    clerk.click("Show these goods")
     clerk.look("02-shortfall")
     clerk.click("Oxford shirt")
     clerk.look("03-item")

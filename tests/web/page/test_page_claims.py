@@ -135,7 +135,7 @@ async def test_rejection_does_not_call_a_claim_an_order(shop):
     )
     await shop.stock.catch_up()
     answer = await shop.post(MUG, action="adjust", quantity="2", key="a")
-    assert f"Some of these goods are {WORDS}".encode() in answer.body
+    assert f"Some of them are removed or {WORDS}".encode() in answer.body
     assert b"orders need" not in answer.body
     assert b"since been sold" in (await shop.post("/ui/undo?seq=3")).body
 

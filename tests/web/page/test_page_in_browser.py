@@ -235,7 +235,7 @@ def test_scanned_lines_survive_a_reload_a_lost_response_and_a_crash(shop, screen
     expect(screen.locator("#booked")).to_contain_text("Booked: 2 items.")
     expect(screen.locator("#draft-lines li")).to_have_count(1)
     expect(screen.get_by_label("Delivery note")).to_have_value("DN-7")
-    assert bookings == [bookings[0]] * 2
+    assert bookings == [bookings[0], bookings[0].replace("is_delayed=", "is_delayed=yes")]
     assert [entry.delta for entry in shop.client.ledger(reference="DN-7")] == [10, 10]
     screen.unroute_all(behavior="wait")
     screen.get_by_role("button", name="Undo").dblclick()
@@ -255,7 +255,6 @@ def test_sales_queued_in_an_outage_stay_apart_and_show_their_state(shop, screen)
         return {entry.sku: -entry.delta for entry in shop.client.ledger(reference=reference)}
 
     states = screen.locator("#bookings b")
-    shop.client.put_item("RARE")
     screen.get_by_role("button", name="Sale", exact=True).click()
     sell("Q-0", "MUG")
     expect(screen.locator("#booked")).to_contain_text("Sold")
@@ -270,8 +269,12 @@ def test_sales_queued_in_an_outage_stay_apart_and_show_their_state(shop, screen)
     expect(states).to_have_text(["Waiting"] * 3)
     screen.unroute_all(behavior="wait")
     expect(states).to_have_text(["Not booked", "Booked", "Booked"])
-    expect(screen.locator("#bookings .bad")).to_contain_text("not enough stock of RARE")
+    expect(screen.locator("#bookings .bad")).to_contain_text("correct or remove")
+    shop.client.put_item("RARE")
     shop.client.receive({"RARE": 1})
+    with screen.context.new_page() as stock_view:  # The page must know the item first.
+        stock_view.goto("/")
+        expect(stock_view.locator("#articles")).to_contain_text("RARE")
     screen.get_by_role("button", name="Edit the lines").click()
     screen.get_by_role("button", name="Book the sale").click()
     expect(states).to_have_text(["Not booked", "Booked"])
@@ -377,6 +380,37 @@ def test_foreign_file_with_lots_and_branches_is_confirmed_once_in_german(shop, p
     expect(page.get_by_text("gespeicherte Layout")).to_be_visible()
     page.get_by_label("Erä", exact=True).select_option("ignore")
     expect(page.get_by_role("button", name="Datei buchen")).to_be_disabled()
+
+
+def test_upload_shows_the_tick_of_its_kind_and_a_change_needs_a_new_preview(shop, page):
+    def screenshot(name):
+        if folder := os.environ.get("DISTINV_SCREENSHOTS"):
+            page.screenshot(path=f"{folder}/{name}.png", full_page=True)
+
+    shop.client.put_item("TEE")
+    page.goto("/ui/files?lang=de&location=main")
+    happened = page.get_by_label("Diese Bewegungen sind bereits geschehen")
+    on_shelves = page.get_by_label("Das liegt jetzt in den Regalen")
+    page.locator("[name=kind][value=set]").check()
+    expect(on_shelves).to_be_visible()
+    expect(happened).to_be_hidden()
+    screenshot("tick")
+    page.locator("[name=kind][value=orders]").check()
+    expect(on_shelves).to_be_hidden()
+    happened.uncheck()
+    content = b"order,sku,quantity\nA,TEE,2\nB,MUG,1\n"
+    file = {"name": "kasse.csv", "mimeType": "text/csv", "buffer": content}
+    page.locator("[type=file]").set_input_files(file)
+    page.locator("#upload button").click()
+    expect(page.locator("#lacks-stock")).to_be_visible()
+    happened.check()
+    expect(page.locator("#decision [value=book] ~ button")).to_be_disabled()
+    page.locator("#upload-header button").click()
+    expect(page.locator("#new-shortfalls")).to_contain_text("TEE")
+    screenshot("new-shortfalls")
+    page.get_by_role("button", name="Datei buchen").click()
+    expect(page.locator("#booked")).to_be_visible()
+    assert shop.client.level("TEE").shortfall == 2
 
 
 def test_other_answer_to_a_doubt_needs_a_new_preview(shop, page):

@@ -10,6 +10,8 @@ import pytest
 from playwright.sync_api import expect
 from support.web.browser_shop import IN_BROWSER, chromium, open_shop
 
+from distinv.web.page import queued
+
 pytestmark = IN_BROWSER
 expect.set_options(timeout=30_000)
 
@@ -174,14 +176,73 @@ def test_refused_sale_keeps_its_time_when_it_is_edited(shop):
     phone.settle()
     phone.press("Remove TYPO")
     phone.press("Book the sale")
-    expect(phone.page.locator("#bookings")).to_contain_text("Counted since")
+    expect(phone.page.locator("#booked")).to_contain_text("Counted since")
+    assert shop.client.available("MUG") == 9
+
+
+def test_live_sale_offers_to_book_only_the_refused_list_anyway(shop):
+    phone = shop.phone("/ui/scan?location=back&kind=sale")
+    offer = phone.page.locator("#offer button")
+    for _attempt in range(2):
+        phone.scan("MUG")
+        expect(offer).to_have_count(0)
+        phone.settle()
+        phone.press("Book the sale")
+        expect(offer).to_be_visible()
+        phone.settle()
+    offer.click()
+    expect(phone.page.locator("#booked")).to_contain_text("2 more removed or sold")
     phone.scan("MUG")
     phone.press("Book the sale")
+    expect(offer).to_be_visible()
+    assert shop.client.level("MUG", "back").shortfall == 2
+
+
+def test_outage_reports_sales_and_asks_once_about_a_short_move(shop):
+    shop.client.reserve({"CUP": 10})
+    phone = shop.phone("/ui/scan?location=main&kind=move")
+    phone.is_connected = False
+    phone.scan("CUP")
+    phone.press("Book the move")
+    phone.press("Sale")
+    phone.scan(*["MUG"] * 11)
+    phone.press("Book the sale")
+    phone.page.wait_for_function("() => queue.entries.every((entry) => entry.isDelayed)")
+    phone.reconnect()
+    assert shop.client.level("MUG").shortfall == 1
+    phone.open("/")
+    (refusal,) = phone.refusals()
+    assert "reserved there: 10 × CUP" in refusal
+    phone.press("Yes, book anyway")
     phone.settle()
-    assert shop.client.available("MUG") == 8  # The next customer does not wait.
+    assert shop.client.level("CUP", "back").on_hand == 1
+
+
+def test_offer_to_ship_survives_a_live_update(shop):
+    order = shop.client.backorder({"MUG": 13})
+    phone = shop.phone(f"/ui/order?id={order.id}&ship=1")
+    phone.press("Yes, ship the order")
+    expect(phone.page.locator("#offer")).to_be_visible()
+    shop.client.receive({"MUG": 1})
+    expect(phone.page.locator("#lines b.bad")).to_have_text("2")
+    phone.press("Yes, book anyway")
+    expect(phone.page.locator("#booked")).to_contain_text("2 more removed or sold")
+
+
+def test_counted_sale_is_held_with_its_time_if_the_servers_are_older(shop, monkeypatch):
+    monkeypatch.setattr(queued, "can_report", lambda visit: False)
+    phone = shop.phone("/ui/scan?location=main&kind=sale")
+    phone.is_connected = False
+    phone.scan("MUG")
+    phone.press("Book the sale")
+    shop.skip(60)
+    shop.client.set_on_hand("MUG", 9, reason="count", force=True)
+    phone.reconnect()
+    assert "counted since" in phone.refusals()[0]
     shop.skip(300)
-    expect(phone.page.locator("#bookings .good")).to_have_count(2)
-    assert shop.client.available("MUG") == 8
+    phone.press("Edit the lines")
+    phone.press("Book the sale")
+    expect(phone.page.locator("#booked")).to_contain_text("stays as counted")
 
 
 def test_bookings_that_release_0_4_stored_are_sent(shop):

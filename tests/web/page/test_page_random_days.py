@@ -15,7 +15,6 @@ from collections import Counter
 from random import Random
 
 import pytest
-from playwright.sync_api import expect
 from support.web.browser_shop import IN_BROWSER, chromium, open_shop
 
 pytestmark = IN_BROWSER
@@ -25,7 +24,6 @@ EVENTS_PER_DAY = 12
 SKUS = ("MUG", "CUP")
 OTHER_LOCATION = {"main": "back", "back": "main"}
 JUSTIFIED_REFUSALS = (
-    "not enough stock",  # A delivery of the goods was still waiting.
     "was counted again",
     "is superseded",
     "clock was changed",
@@ -104,10 +102,8 @@ class Day:
         (location,) = phone.read("[name=location] :checked")
         phone.press(button)
         self.settle()
-        if phone.read("#problem"):  # The clerk sees the refusal, and gives up.
-            assert "not enough stock" in phone.read("#problem")[0]
-            phone.press("Remove all lines")
-            return "refused at once"
+        if phone.read("#problem"):  # A delivery of the goods is still waiting.
+            phone.press("Yes, book anyway")
         for sku in goods:
             self.shelf[sku, location] += 1 if button == "Book the delivery" else -1
             if button == "Book the move":
@@ -178,24 +174,25 @@ class Day:
     # --- the evening ------------------------------------------------------------------------------
 
     def close(self):
-        """End all outages, let postponed bookings through, and apply the stocktake."""
+        """End all outages, confirm the short moves, and apply the stocktake."""
         self.shop.skip(10)
         self.shop.cluster.heal()
         self.is_cluster_up = True
         for phone in self.phones:
             phone.is_connected = True
         self.settle()
-        self.shop.skip(400)
         for phone in self.phones:
-            if phone.read("#bookings .warn"):
-                expect(phone.page.locator("#bookings .warn")).to_have_count(0, timeout=30_000)
+            for _offer in phone.read("#bookings [data-do=report]"):
+                phone.press("Yes, book anyway")
+                phone.settle()
         self.shop.client.apply_count(self.stocktake)
 
     def errors(self):
         """Return the shelf minus the booked stock, for each level at which they differ."""
         errors = {}
         for (sku, location), units in self.shelf.items():
-            if error := units - self.shop.client.level(sku, location).on_hand:
+            level = self.shop.client.level(sku, location)
+            if error := units - (level.on_hand - level.shortfall):
                 errors[sku, location] = error
         return errors
 
@@ -212,33 +209,25 @@ def units_in(refusal, sku, location):
     return units if location == destination else 0
 
 
-def is_excused(sku, location, error, refusals, *, was_counted):
-    """Return whether the refusals of this very item account for the error in its stock."""
-    explained = {0}
+def is_excused(sku, location, refusals, *, was_counted):
+    """Return whether the refusals of this very item account for an error in its stock."""
     for text in refusals:
         if re.search("was counted again|is superseded", text):
             continue  # The newer count must have given the right figure.
         units = units_in(text, sku, location)
-        if "not enough stock" in text:
-            # Exactly these units are missing, unless a count has found them since.
-            explained |= {earlier + units for earlier in explained}
-        elif was_counted and location == "main":  # The other messages are about a count.
+        if was_counted and location == "main":  # The other messages are about a count.
             is_its_count = re.search(rf"Stocktake \d+ · \d+ × {sku}", text)
             if units or is_its_count:
                 return True
-    return error in explained
+    return False
 
 
 def test_refusal_excuses_only_its_own_item():
     sale = "Sale · main · 2 × MUG, 1 × CUP\n"
-    shortage = [sale + "Not booked: not enough stock of MUG."]
-    assert is_excused("CUP", "main", -1, shortage, was_counted=True)
-    assert not is_excused("CUP", "main", -2, shortage, was_counted=True)
-    assert not is_excused("MUG", "back", -2, shortage, was_counted=True)
-    assert not is_excused("CUP", "main", 1, [sale + "Count them again."], was_counted=False)
+    assert not is_excused("CUP", "main", [sale + "Count them again."], was_counted=False)
     scan = ["Stocktake 1 · 1 × MUG\nThe clock was changed."]
-    assert is_excused("MUG", "main", 1, scan, was_counted=True)
-    assert not is_excused("CUP", "main", 1, scan, was_counted=True)
+    assert is_excused("MUG", "main", scan, was_counted=True)
+    assert not is_excused("CUP", "main", scan, was_counted=True)
 
 
 @pytest.fixture(scope="module")
@@ -271,7 +260,7 @@ def test_random_day_ends_at_the_shelf_or_with_a_refusal(browser, summary, seed):
             assert any(0 in day.found_units[sku] for sku in SKUS if sku in text), story
     for (sku, location), error in errors.items():
         was_counted = bool(day.found_units[sku])
-        assert is_excused(sku, location, error, refusals, was_counted=was_counted), (
+        assert is_excused(sku, location, refusals, was_counted=was_counted), (
             f"{sku} in {location} is silently wrong by {error}:\n{story}"
         )
     reasons = [reason for reason in JUSTIFIED_REFUSALS if reason in " ".join(refusals)]

@@ -20,7 +20,7 @@ pytestmark = pytest.mark.anyio
 
 MUG = "/ui/article?sku=MUG"
 COUNT = "/ui/stocktake?id=1"
-WORDS = "sold, but not in the books"
+WORDS = "removed or sold, but not in the books"
 HEADING = WORDS.capitalize()
 SALE_SEQ = 3
 
@@ -153,9 +153,9 @@ async def test_short_sale_can_be_returned_and_undone(page):
 
 
 @pytest.mark.slow
-async def test_forms_remain_requests(page):
+async def test_live_forms_remain_requests(page):
     text = await page.post(MUG, action="adjust", quantity="1")
-    assert f"(1 needed, 0 available). Some of these goods are {WORDS}" in text
+    assert f"(1 needed, 0 available). Some of them are {WORDS}" in text
     line = {"sku.1": "MUG", "quantity.1": "1"}
     text = await page.post("/ui/scan", do="book", kind="sale", location="main", key="a", **line)
     assert "Not booked" in text
@@ -216,7 +216,7 @@ async def test_order_at_a_short_level_may_lack_its_goods(page):
         orders, if_none_match=page.response.headers["etag"]
     )
     assert "The cancelled units first settle" in await page.open("/ui/order?id=1&cancel=1")
-    assert "Some of these goods" in await page.post(MUG, action="adjust", quantity="1")
+    assert "Some of them" in await page.post(MUG, action="adjust", quantity="1")
     assert "Booked: −3." in await page.post("/ui/order?id=1", action="ship", version=order.version)
 
 

@@ -69,17 +69,19 @@ async def test_queued_booking_has_its_own_time(shop, kind):
 @pytest.mark.slow
 @pytest.mark.parametrize("how", ["set", "open", "applied"])
 @pytest.mark.parametrize(("counted", "ledger_rows"), [(4, 1000), (5, 1)])
-async def test_young_sale_is_postponed_after_a_count(shop, monkeypatch, how, counted, ledger_rows):
+async def test_young_sale_leaves_a_later_count(shop, monkeypatch, how, counted, ledger_rows):
     monkeypatch.setattr(queued, "_LEDGER_ROWS", ledger_rows)
     made_at = await stamp(shop)
     await shop.client.receive({"FLOUR": 1})
     await count(shop, how, counted)
-    assert "Counted since" in (await book(shop, made_at)).text
-    assert await shop.client.resolve("k") is None
+    assert "Booked: −1." in (await book(shop, made_at)).text
+    if how == "open":
+        await shop.client.apply_count(1)
+    assert await on_hand(shop) == counted
 
 
 @pytest.mark.slow
-async def test_sale_is_not_postponed_by_an_earlier_count_or_when_repeated(shop):
+async def test_sale_is_not_absorbed_by_an_earlier_count_or_when_repeated(shop):
     await count(shop, "open", 5)
     made_at = await stamp(shop)
     await shop.client.apply_count(1)

@@ -39,6 +39,13 @@ function bookingRow(entry) {
   const hasWarning = entry.status === "booked" && entry.problem;
   const row = rowFrom(hasWarning ? "booking-warning" : `booking-${entry.status}`, entry);
   row.querySelector("a.undo")?.setAttribute("href", entry.link);
+  const report = row.querySelector("[data-do=report]");
+  if (entry.offer) {
+    row.querySelector("p").append(` ${entry.offer.question}`);
+    report.textContent = entry.offer.answer;
+  } else {
+    report?.remove();
+  }
   return row;
 }
 
@@ -83,6 +90,7 @@ function startQueue() {
   queue.changeListeners.push(showQueue);
   onRowAction("dismiss", (entry) => queue.remove(entry));
   onRowAction("confirm", (entry) => queue.confirm(entry));
+  onRowAction("report", (entry) => queue.bookAnyway(entry));
   onRowAction("add", (entry) => queue.addAsOtherShelf(entry));
   byId("dismiss-all").firstElementChild.addEventListener("click", () => {
     queue.remove(...queue.own("count").filter(isHeld));

@@ -85,7 +85,7 @@ class ScanScreen {
     for (const list of [...unbooked, draft]) {
       this.open({ ...list, steps: [] });
       for (const step of list.steps) {
-        if (step.do === "book") this.book(step.key);
+        if (step.do === "book") this.book(step.do, step.key);
         else if (step.do?.startsWith("kind ")) this.press(step.do);
         else if (!step.isRestore) this.draft.steps.push(step);
       }
@@ -106,7 +106,8 @@ class ScanScreen {
     form.addEventListener("submit", (event) => {
       event.preventDefault();
       const action = event.submitter ? event.submitter.value : "add";
-      if (action === "book" && !this.hasValidHeader()) return;
+      if (action.startsWith("book") && !this.hasValidHeader()) return;
+      this.withdrawOffer();
       if (code.value.trim()) this.draft.steps.push({ code: code.value });
       code.value = "";
       code.focus({ preventScroll: action !== "add" });
@@ -115,6 +116,7 @@ class ScanScreen {
     });
     form.addEventListener("input", (event) => {
       if (event.target === code) return;
+      if (event.target.name === "location" || event.target.closest("#draft-lines")) this.withdrawOffer();
       if (event.target.name === "location") this.offerDestinations();
       this.readForm();
       this.save();
@@ -219,7 +221,7 @@ class ScanScreen {
   press(action) {
     const [verb, argument] = action.split(" ");
     if (verb === "book") {
-      this.book();
+      this.book(action);
       return;
     }
     if (verb === "choose" || verb === "again") {
@@ -277,10 +279,10 @@ class ScanScreen {
   }
 
   // Moves the draft to the queue and starts another, so that later scans can never join it.
-  book(key) {
+  book(action, key) {
     if (!hasLines(this.draft)) return;
     if (!queue.next()) queue.forgetBooked();
-    queue.add(this.toEntry(key));
+    queue.add(this.toEntry(action, key));
     this.watchedUntil = clock.now() + SAME_CUSTOMER_MS;
     const kept = this.form.dataset.kept.split(" ");
     for (const field of this.settingFields()) {
@@ -292,7 +294,7 @@ class ScanScreen {
   }
 
   // Returns the draft as an entry for the queue. `key` is given only if 0.4.0 has chosen one.
-  toEntry(key) {
+  toEntry(action = "book", key) {
     const { draft } = this;
     const settings = this.settings();
     // The server gives a list its key with the first line, so that a duplicated tab has the same.
@@ -303,7 +305,7 @@ class ScanScreen {
       fields: draft.fields,
       // Other steps only refresh the screen, or would add lines that the person has not seen.
       steps: draft.steps.filter((step) => step.code || step.do?.startsWith("choose ")),
-      fixed: { ...settings, has_time_field: "yes", do: "book" },
+      fixed: { ...settings, has_time_field: "yes", do: action },
       lines: draft.lines,
       label: this.describe(settings),
       madeAt: draft.madeAt,
@@ -426,9 +428,18 @@ class ScanScreen {
     const isFormInUse = hasLines(this.draft) || this.code.value || !this.hasSettingsOf(entry);
     const problem = response.page.getElementById("problem");
     if (!isWatched || entry.isDelayed || isFormInUse || !problem) return;
+    // Without its time, such a booking would land on top of the count.
+    if (response.page.querySelector("[data-counted-since]")) return;
     const isOld = clock.now() - entry.madeAt > SAME_CUSTOMER_MS;
     this.reopen(entry, isOld ? entry.madeAt : undefined);
     this.showProblem(problem);
+    if (entry.offer) byId("offer").replaceWith(response.page.getElementById("offer"));
+  }
+
+  // An offer holds only for the goods that were refused.
+  withdrawOffer() {
+    byId("offer").hidden = true;
+    byId("offer").replaceChildren();
   }
 
   // A person who has chosen another kind or location has moved on to the next booking.
@@ -454,6 +465,7 @@ class ScanScreen {
   }
 
   clearNotices() {
+    this.withdrawOffer();
     byId("booked")?.remove();
     byId("problem")?.remove();
     showAddress(this.url);
