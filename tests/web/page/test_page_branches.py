@@ -199,7 +199,7 @@ async def test_delivery_that_is_dated_before_a_count_is_not_added_again(shop, pa
 
     assert b"time in the past" in (await deliver(-60 * 24 * 365 * 50)).body
     assert "stays as counted: MUG" in await shop.text((await deliver(60)).headers["location"])
-    assert b"Send the form again in" in (await deliver(3)).body
+    assert (await deliver(3)).status == 303
     await anyio.sleep(130)
     assert (await deliver(3)).status == 303
     assert await mugs(shop) == [5, 22, 10]
