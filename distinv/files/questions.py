@@ -89,7 +89,7 @@ def _explain(question: Question) -> str:
 
     The result is English only. The page has no options, and shows the question's parts instead.
     """
-    if not question.answers:
+    if not any(offered.options for offered in question.answers):
         return question.text
     shown = question.answers[:ANSWERS_SHOWN]
     ways = [f"{offered.label} with `{offered.usage}`" for offered in shown]

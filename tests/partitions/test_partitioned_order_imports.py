@@ -87,3 +87,18 @@ async def test_undone_delivery_with_the_number_of_an_order_is_no_return(tmp_path
         for status, levels in (("paid", SOLD), ("paid", SOLD), ("void", UNSOLD)):
             report = await shop.import_file(export(tmp_path / "a.csv", status), kind="orders")
             assert (report.errors, await stock(shop)) == ((), levels)
+
+
+@pytest.mark.slow
+async def test_lines_that_may_be_in_the_stock_get_a_doubt(tmp_path: Path) -> None:
+    async with stocked() as (shop, _):
+        await shop.set_on_hand(A, 10, force=True)
+        await shop.set_on_hand(B, 10, force=True, reason="count")
+        path = tmp_path / "a.csv"
+        headings = "reference,sku,quantity,returned_quantity,occurred_at"
+        path.write_text(f"{headings}\n1,{A},1,,2020-01-01T00:00Z\n1,{B},2,1,\n")
+        report = await shop.import_file(path, kind="orders")
+        (doubt,) = report.doubts
+        assert report.applied == 2
+        assert f"overwritten ({A!r}" in doubt.text
+        assert f"sale ({B!r}" in doubt.text

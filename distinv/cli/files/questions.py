@@ -52,6 +52,8 @@ def lines_of(questions: Sequence[Question], prefix: str) -> Iterator[str]:
     """Yield the cause of each question after `prefix`, and then one line for each answer."""
     for question in questions[:QUESTIONS_SHOWN]:
         yield prefix + question.text
+        if not any(answer.options for answer in question.answers):
+            continue
         answers = question.answers[:ANSWERS_SHOWN]
         width = min(50, max([len(answer.label) for answer in answers], default=0))
         for answer in answers:

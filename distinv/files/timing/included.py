@@ -15,6 +15,7 @@ from distinv._util.messages import Message, join_messages
 from distinv.api.backend import Backend
 from distinv.api.history.counts import latest_counts
 from distinv.files.checking.preview import Key, key_of
+from distinv.files.doubts import ALREADY_IN_STOCK
 from distinv.files.questions import answer
 from distinv.files.reading.import_rows import ImportRow
 from distinv.files.reading.table import Table
@@ -63,7 +64,7 @@ async def doubt_included_lines(
         causes=join_messages("; ", causes),
     )
     book = answer(Message("book these lines anyway"))
-    table.doubts.append(Question("already_in_stock", "", text, (book,)))
+    table.doubts.append(Question(ALREADY_IN_STOCK, "", text, (book,)))
 
 
 async def _return_before_count(backend: Backend, returns: Sequence[TimedLine]) -> Message | None:

@@ -1,0 +1,114 @@
+"""The doubt about lines that a count or an overwrite may already include."""
+
+import pytest
+from support.dated_shop import DatedShop, hour
+from support.files.text_imports import write_lines
+from support.inventory.archiving import archive_up_to
+
+from distinv import calls
+from distinv.api.backend import backend_of
+from distinv.files.reviewing.review import confirmed
+from distinv.files.timing import overwrites
+
+pytestmark = pytest.mark.slow
+
+ORDERS = "reference,sku,quantity,returned_quantity,status"
+DATED = "reference,sku,quantity,occurred_at"
+
+
+@pytest.fixture
+def shop():
+    with DatedShop() as shop:
+        yield shop
+
+
+@pytest.fixture
+def doubt(shop, tmp_path):
+    """A function that imports lines, and returns the text of the only doubt, or ""."""
+
+    def load(*lines, kind="orders", **options):
+        report = shop.import_file(write_lines(tmp_path, *lines), kind=kind, **options)
+        assert report.errors == ()
+        assert [each.kind for each in report.doubts] in ([], ["already_in_stock"])
+        assert confirmed(report).layout == report.layout
+        return "".join(each.text for each in report.doubts)
+
+    return load
+
+
+@pytest.mark.parametrize("line", ["1,MUG,3,3,paid", "1,MUG,3,,returned", "1-R,MUG,-3,,paid"])
+def test_undated_return_after_a_count_is_booked_with_a_doubt(shop, doubt, line, caplog):
+    doubt(ORDERS, "1,MUG,3,,paid")
+    shop.at(10).count_mugs(17)
+    shop.at(12)
+    assert doubt(ORDERS, line, dry_run=True)
+    assert "counted since the sale ('MUG' in line 2)" in doubt(ORDERS, line)
+    assert caplog.messages[-1].endswith("after the import")
+    assert not doubt(ORDERS, line)
+    assert shop.mugs == 20
+
+
+def test_cancellation_and_return_of_a_later_sale_cause_no_doubt(shop, doubt):
+    doubt(ORDERS, "1,MUG,3,,paid")
+    shop.at(10).count_mugs(20)
+    shop.at(12).ship({"MUG": 2}, reference="2")
+    assert not doubt(ORDERS, "1,MUG,3,,cancelled", "2,MUG,2,1,paid", "3,MUG,2,1,paid")
+
+
+@pytest.mark.parametrize(("kind", "mugs"), [("orders", 16), ("receive", 24), ("adjust", 24)])
+def test_line_before_an_overwrite_is_booked_with_a_doubt(shop, doubt, kind, mugs):
+    shop.at(10).set_on_hand("MUG", 20, force=True)
+    shop.at(12)
+    lines = DATED, f"1,MUG,1,{hour(11)}", f"2,MUG,3,{hour(9)}"
+    assert "overwritten ('MUG' in line 3)" in doubt(*lines, kind=kind, happened=True)
+    assert not doubt(*lines, kind=kind)
+    assert shop.mugs == mugs
+
+
+def test_both_causes_share_one_doubt(shop, doubt):
+    shop.put_item("CUP")
+    shop.at(10).set_on_hand("CUP", 5, force=True)
+    shop.count_mugs(17)
+    shop.at(12)
+    text = doubt(f"{DATED},returned_quantity", f"1,MUG,3,{hour(9)},1", "1,CUP,1,,")
+    assert "sale ('MUG' in line 2)" in text
+    assert "overwritten ('CUP' in line 3)" in text
+
+
+@pytest.mark.parametrize("counted", [9.5, 11])
+def test_line_that_a_count_cancels_out_causes_no_doubt(shop, doubt, counted):
+    for time, reason in sorted([(10, None), (counted, "count")]):
+        shop.at(time).set_on_hand("MUG", 15, force=True, reason=reason)
+    shop.at(12)
+    assert not doubt(DATED, f"1,MUG,3,{hour(9)}")
+    assert shop.mugs == 15
+
+
+def test_undone_overwrite_causes_no_doubt(shop, doubt, tmp_path):
+    report = shop.at(10).import_file(write_lines(tmp_path, "sku,on_hand", "MUG,5"), kind="set")
+    shop.at(11).undo_import(report.import_id)
+    assert not doubt(DATED, f"1,MUG,3,{hour(9)}")
+
+
+def test_line_from_an_archived_time_gets_the_doubt(shop, doubt):
+    archive_up_to(shop.at(1_000), shop.seq)
+    shop.set_on_hand("MUG", 15, force=True)
+    assert doubt("sku,quantity", "MUG,3", kind="receive", occurred_at=hour(-100))
+
+
+def test_stock_list_behind_a_long_ledger_is_found_with_few_queries(shop, tmp_path, monkeypatch):
+    skus = [f"S{number}" for number in range(500)]
+    shop.execute([calls.put_item(sku) for sku in skus])
+    monkeypatch.setattr(overwrites, "_HISTORY_LINES_MIN", 0)
+    for _ in range(1_100):
+        shop.at(10).receive({"MUG": 1})
+    shop.at(11).execute([calls.set_on_hand(sku, 100, force=True) for sku in skus])
+    backend = backend_of(shop)
+    query = backend.query
+    queries = []
+    monkeypatch.setattr(backend, "query", lambda asked: queries.append(asked) or query(asked))
+    path = write_lines(tmp_path, "sku,quantity", *[f"{sku},1" for sku in skus])
+    report = shop.import_file(path, kind="receive", occurred_at=hour(9))
+    assert [each.kind for each in report.doubts] == ["already_in_stock"]
+    assert any("only a part" in note for note in report.notes)
+    assert len(queries) < 40
