@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
+from itertools import product
 from typing import Literal, NamedTuple, TypeAlias
 
 from attrs import Factory, define
@@ -96,7 +97,7 @@ class Part:
 
     def reverse(self, reversal: Movement, unclaimed: Counter[Key]) -> Part:
         """Apply a reversal to this part, and return the matching part of the reversal."""
-        units = self._claim(unclaimed)
+        units = self._claim(unclaimed, self._affected_by(reversal))
         moved_nothing = not any(reversal.deltas.values())
         if moved_nothing and (self.is_out or reversal.restores):
             # The goods were not restocked, so only the totals show how many were reversed.
@@ -112,23 +113,36 @@ class Part:
         part._restore_ancestors()
         return part
 
-    def _claim(self, unclaimed: Counter[Key]) -> Counter[Key]:
-        """Remove from a reversal's changes the units that this part has left, and return them.
+    def _affected_by(self, reversal: Movement) -> Counter[Key]:
+        """Return the most units that a reversal can have taken from each level of this part.
+
+        Its changes show where the goods went. Only its totals show where they were sold.
+        """
+        if self.parent is not None or reversal.totals is None:
+            return self.left
+        reversed_before = self.units - self.left
+        return self.left & (reversal.totals - reversed_before)
+
+    def _claim(self, unclaimed: Counter[Key], most: Counter[Key]) -> Counter[Key]:
+        """Remove from a reversal's changes up to `most` units of this part, and return them.
 
         One reversal can cover several sales, and each of its units must count for only one of them.
         """
         sign = 1 if self.is_out else -1  # A reversal moves goods in the opposite direction.
         units: Counter[Key] = Counter()
+
+        def claim(level: Key, own: Key) -> None:
+            share = min(sign * unclaimed[level], most[own] - units[own])
+            if share > 0:
+                units[own] += share
+                unclaimed[level] -= sign * share
+
         for level in unclaimed:
-            own_levels = [level]
-            if not self.left[level]:  # A return may have put the goods at another location.
-                reversed_sku, _ = level
-                own_levels = [(sku, location) for sku, location in self.left if sku == reversed_sku]
-            for own in own_levels:
-                share = min(sign * unclaimed[level], self.left[own] - units[own])
-                if share > 0:
-                    units[own] += share
-                    unclaimed[level] -= sign * share
+            claim(level, level)
+        unmatched = most - units  # A return may have put these goods at another location.
+        for (sku, destination), (own_sku, origin) in product(unclaimed, unmatched):
+            if sku == own_sku:
+                claim((sku, destination), (sku, origin))
         return units
 
     def _restore_ancestors(self) -> None:

@@ -85,8 +85,7 @@ class Story:
             status = self.random.choice(["paid", "paid", "cancelled", "returned"])
             if number not in self.orders or self.random.random() < 0.1:
                 status = "paid"
-                lines = [self.line() for _ in range(self.random.randint(1, 3))]
-                self.orders[number] = list({line[0]: line for line in lines}.values())
+                self.orders[number] = [self.line() for _ in range(self.random.randint(1, 3))]
             for sku, location, units, time in self.orders[number]:
                 yield f"{number},{sku},{location},{units},{time},{status}"
             if self.random.random() < 0.3:
@@ -143,3 +142,18 @@ def test_preview_equals_the_booking(tmp_path, kind, seed):
             check_figures(booked, before, after)
             check_figures(preview, before, after)
             assert preview.totals == booked.totals
+
+
+def test_preview_knows_from_which_location_a_returned_unit_was_sold(tmp_path):
+    with DatedShop() as shop:
+        Story(shop, seed=0)
+        importer = TextImporter(shop, tmp_path / "file.csv", happened=True)
+        headings = "reference,sku,location,quantity,status"
+        sale = importer.load("orders", headings, "1,MUG,main,3,paid", "1,MUG,shed,3,paid")
+        lines = [Line("MUG", 1, "shed")]
+        shop.reverse(sale.seq, lines, location="main", reason="returned")
+        before = levels_of(shop)
+        rows = headings, "1,MUG,main,3,returned", "1,MUG,shed,3,returned"
+        preview = importer.load("orders", *rows, dry_run=True)
+        assert not importer.load("orders", *rows).errors
+        check_figures(preview, before, levels_of(shop))
