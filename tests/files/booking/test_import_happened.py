@@ -86,6 +86,7 @@ def test_undo_with_happened_takes_back_units_that_are_gone(shop, load):
         report = shop.undo_import(import_id, dry_run=dry_run, happened=True)
         assert (report.changes, report.remaining) == ((Line("MUG", -10, "main"),), ())
         assert "new shortfalls: 6 of 'MUG'" in report.notes[-1]
+        assert report.new_shortfalls == (Line("MUG", 6, "main"),)
     assert shop.level("MUG").shortfall == 6
 
 
