@@ -133,6 +133,19 @@ async def _may_be_counted(visit: Visit, booking: Booking) -> bool:
     return False
 
 
+def _is_move_off_sale(visit: Visit, booking: Booking) -> bool:
+    """Return whether a booking moved goods to a location that is not sellable, such as a truck.
+
+    If the truck has been unloaded, undoing its dispatch would put the goods on sale twice.
+    """
+    for entry in booking.entries or ():
+        if entry.kind == "transfer" and entry.delta > 0:
+            destination = visit.stock.copy.locations.get(entry.location)
+            if destination is None or not destination.sellable:
+                return True
+    return False
+
+
 async def _undo(visit: Visit) -> Response:
     """Reverse a command as a mistake. Where it matters, first ask if sold goods came back."""
     _ = visit.language
@@ -161,7 +174,8 @@ async def _undo(visit: Visit) -> Response:
         visit.fail(error)
         return visit.render("undo", shortages=(), may_retry=False, sale=booking)
     except InsufficientStock as error:
-        reporting.offer(visit, error.shortages, _("Was the whole booking a mistake?"))
+        if not _is_move_off_sale(visit, booking):
+            reporting.offer(visit, error.shortages, _("Was the whole booking a mistake?"))
         is_ordered = len(visit.ordered_obstacles(error)) == len(error.shortages)
         return visit.render(
             "undo", 409, shortages=error.shortages, is_ordered=is_ordered, may_retry=False

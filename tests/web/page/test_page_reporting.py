@@ -157,6 +157,15 @@ async def test_undo_asks_before_it_leaves_a_shortfall(shop, kind):
     assert (await mugs(shop), await mugs(shop, "back")) == (5, -2)
 
 
+async def test_dispatch_that_has_arrived_gets_no_offer_to_undo_it(shop):
+    await shop.client.put_location("truck", sellable=False)
+    dispatch = await shop.client.transfer({"MUG": 3}, "main", "truck")
+    await shop.client.transfer({"MUG": 3}, "truck", "back")
+    refusal = await submit(shop, f"/ui/undo?seq={dispatch.seq}")
+    assert "truck" in refusal.text
+    assert OFFER not in refusal.html
+
+
 async def test_older_servers_get_no_offer_and_no_booking_on_top_of_a_count(shop, monkeypatch):
     monkeypatch.setattr(Visit, "has_server_before", lambda _, new: new >= Feature.REPORTED_MOVES)
     fields = await timing(shop, "waited")
