@@ -36,6 +36,8 @@ async def table(visit: Visit) -> Table:
     async def rows() -> AsyncIterator[Row]:
         async for entry, item in read_all(fetch):
             label = str(kind(entry.kind, entry.reason))
+            if entry.kind == "shortfall":  # Users' spreadsheets filter by this label.
+                label = _("Sold, but not in the books")
             yield (
                 *(entry.at, item.sku, item.name, entry.location),
                 *(item.from_units(entry.delta), item.from_units(entry.on_hand_after), item.unit),

@@ -129,6 +129,13 @@ async def test_report_has_the_whole_sale(page, dated_by):
 
 
 @pytest.mark.slow
+async def test_download_of_the_history_keeps_its_released_label(page):
+    await page.open("/ui/download?table=history")
+    labels = [row["Movement"] for row in csv.DictReader(page.html.splitlines())]
+    assert "Sold, but not in the books" in labels
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("action", ["receive", "adjust"])
 async def test_booking_and_its_undo_say_how_the_shortfall_changed(page, action):
     text = await page.post(MUG, action=action, direction="add", quantity="8")
