@@ -121,7 +121,7 @@ async def test_upload_returns_to_its_preview_if_the_servers_cannot_report(client
 
     with monkeypatch.context() as patch:
         patch.setattr(batches.BatchImport, "send", refuse)
-        assert "need an upgrade" in await book(tab, DELIVERY, "adjust")
+        assert "these servers refuse" in await book(tab, DELIVERY, "adjust")
     assert "happened" not in tab.form("header").fields
     await tab.form("book").submit(tab)
     assert await mugs(client) == 15
