@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from math import inf
 from typing import NamedTuple, TypeAlias
 
 from distinv.api import query_builders
 from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
+from distinv.api.history.commands import PastCommand
 from distinv.api.history.names import COUNT
-from distinv.api.history.reading import read_command
+from distinv.api.history.reading import commands_since, read_command, reading_cost
 from distinv.api.query_builders import PreparedQuery
-from distinv.errors import InvalidRequest, VersionMismatch
+from distinv.errors import InvalidRequest, Unavailable, VersionMismatch
 from distinv.inventory.protocol.history import LastCount
 from distinv.inventory.protocol.outcomes import CountLineRow
 from distinv.inventory.protocol.queries import CountsQuery
@@ -19,6 +21,9 @@ from distinv.inventory.protocol.rules import GRACE_US, LIMITS
 
 _Level: TypeAlias = tuple[str, str]
 _RECOUNTING_KINDS = ("apply_count", "set_on_hand", "reverse")
+_FEW_LEVELS = 20
+_LINES_PER_SEARCH = 200
+"""Searching the ledger of one level costs about as much as reading this many lines of history."""
 
 
 class LatestCount(NamedTuple):
@@ -86,6 +91,9 @@ class AppliedCounts:
         """The time back to which the ledger of a level has been searched."""
         self._recounts: dict[tuple[int, int], dict[_Level, LastCount | None]] = {}
         """The counts that commands have left in force, by seq and time. Partitions share seqs."""
+        self._history_since_us = inf
+        self._history: dict[_Level, LastCount | None] = {}
+        """The counts that all commands since `_history_since_us` have left in force."""
 
     async def load(self, earliest_us: Mapping[_Level, int]) -> None:
         """Read the counts that may contain the movements of each level from its given time on."""
@@ -93,6 +101,7 @@ class AppliedCounts:
         unknown = [level for level in earliest_us if level not in self._latest]
         self._latest |= dict.fromkeys(unknown)
         self._latest.update(await latest_counts(self._backend, unknown) or {})
+        hidden_us: dict[_Level, int] = {}
         for level, since_us in earliest_us.items():
             count = self._latest[level]
             if count is None or level in self._counts:
@@ -101,9 +110,38 @@ class AppliedCounts:
                 self._counts[level] = count
             elif since_us < self._loaded_since_us.get(level, count.time_us):
                 # The line of an open stocktake absorbs nothing, but may hide an applied count.
-                self._loaded_since_us[level] = since_us
-                if applied := await self._search_ledger(level, since_us):
-                    self._counts[level] = applied
+                hidden_us[level] = since_us
+        await self._load_hidden(hidden_us)
+
+    async def _load_hidden(self, hidden_us: Mapping[_Level, int]) -> None:
+        """Find the applied counts behind an open stocktake, if possible without a query each."""
+        self._loaded_since_us.update(hidden_us)
+        if len(hidden_us) > _FEW_LEVELS and not self._backend.is_partitioned:
+            await self._read_history(min(hidden_us.values()), _LINES_PER_SEARCH * len(hidden_us))
+        for level, since_us in hidden_us.items():
+            if since_us >= self._history_since_us:
+                applied = self._history.get(level)
+            else:
+                applied = await self._search_ledger(level, since_us)
+            if applied:
+                self._counts[level] = applied
+
+    async def _read_history(self, since_us: int, lines_left: int) -> None:
+        """Extend `_history` back to a time, unless the commands are too many or unreadable."""
+        if since_us >= self._history_since_us:
+            return
+        counts: dict[_Level, LastCount | None] = {}
+        try:
+            async for commands in await commands_since(self._backend, since_us):
+                for command in commands:
+                    counts |= _counts_of(command)
+                    lines_left -= reading_cost(command)
+                if lines_left < 0:
+                    return
+        except (Unavailable, VersionMismatch):
+            return
+        self._history = counts
+        self._history_since_us = since_us
 
     def contains(self, level: _Level, time_us: int | None) -> bool:
         """Return whether a movement with this time would leave the stock unchanged."""
@@ -155,10 +193,14 @@ class AppliedCounts:
 
 
 async def _counts_after(backend: Backend, seq: int) -> dict[_Level, LastCount | None]:
-    """Return the count in force at each level where a command has applied or withdrawn one."""
     command = await read_command(backend, seq)
     if command is None:
         return {}
+    return _counts_of(command)
+
+
+def _counts_of(command: PastCommand) -> dict[_Level, LastCount | None]:
+    """Return the count in force at each level where a command has applied or withdrawn one."""
     return {
         (line.sku, line.location): recount.after
         for effect in command.effects

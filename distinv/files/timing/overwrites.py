@@ -18,19 +18,17 @@ from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
 from distinv.api.history.commands import PastCommand
 from distinv.api.history.names import COUNT
-from distinv.api.history.reading import archived_to, command_pages, latest_seq
+from distinv.api.history.reading import commands_since, reading_cost
 from distinv.api.query_builders import PreparedQuery
-from distinv.errors import InvalidRequest, Unavailable, VersionMismatch
+from distinv.errors import Unavailable, VersionMismatch
 from distinv.files.checking.preview import Key
-from distinv.model import Cursor, LedgerEntry, Page, datetime_of
+from distinv.model import Cursor, LedgerEntry, Page
 
 _FIRST_PAGE_ROWS = 100
 """Usually, little has been booked since the file's times."""
 _LEDGER_PAGES = 3
 _HISTORY_LINES_MIN = 50_000
 _HISTORY_LINES_PER_LEVEL = 20
-_LINES_PER_EFFECT = 10
-"""Reading an effect costs about as much as reading this many of its lines."""
 _SAMPLED_LEVELS = 20
 
 
@@ -73,9 +71,9 @@ class OverwriteSearch:
         marks: list[_Mark] = []
         has_read_all = False
         with suppress(Unavailable, VersionMismatch):
-            async for commands in await _commands_since(self._backend, since_us):
+            async for commands in await commands_since(self._backend, since_us):
                 marks += _marks_of(commands)
-                budget -= sum(map(_cost_of, commands))
+                budget -= sum(map(reading_cost, commands))
                 if budget < 0:
                     break
             has_read_all = budget >= 0
@@ -125,18 +123,6 @@ class OverwriteSearch:
             self.found_us[level] = mark.time_us
 
 
-async def _commands_since(backend: Backend, time_us: int) -> paging.AsyncStream[list[PastCommand]]:
-    """Return the pages of commands from a time, or else from the end of the archive."""
-    last_seq = await latest_seq(backend)
-    query = query_builders.ledger(since=datetime_of(max(0, time_us)), limit=1)
-    try:
-        first = await backend.query(query)
-    except InvalidRequest:  # The ledger refuses a start in archived history.
-        return command_pages(backend, await archived_to(backend), last_seq)
-    after_seq = first.items[0].seq - 1 if first.items else last_seq
-    return command_pages(backend, after_seq, last_seq)
-
-
 def _is_overwrite(kind: str, reason: str) -> bool:
     return kind == "set_on_hand" and reason != COUNT
 
@@ -148,7 +134,3 @@ def _marks_of(commands: Iterable[PastCommand]) -> Iterator[_Mark]:
                 time_us = min(effect.about.occurred_at_us or command.time_us, command.time_us)
                 for line in effect.lines:
                     yield _Mark((line.sku, line.location), command.seq, time_us, effect.reverses)
-
-
-def _cost_of(command: PastCommand) -> int:
-    return sum(_LINES_PER_EFFECT + len(effect.lines) for effect in command.effects)
