@@ -41,17 +41,16 @@ IMPORTS = """
 from __future__ import annotations
 from collections.abc import AsyncIterator, Iterator
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, Never, cast
 from distinv.api import calls
 from distinv.methods import holding
 from distinv.api import paging
 from distinv.api import query_builders
-from distinv.api.arguments import NoOptions
 from distinv.api.backend import Backend
 from distinv.api.blocking import iterate_now, run_now
 from distinv.api.cursors import cursor_of
 from distinv.methods.async_inventory import AsyncInventory
-from distinv.methods.options import call_options, query_options
+from distinv.methods.options import call_options, query_options, too_many_arguments
 """
 """Names that the methods may need besides those of their sources. Ruff removes the unused ones."""
 
@@ -237,8 +236,6 @@ def iterator_method(query: Method, build: str) -> Method:
         f"AsyncIterator[{type_argument(query.returns)}]",
         f"{summary}\n\n{fill(note, DOCSTRING_WIDTH)}\n\n{details}",
         value=f"paging.rows(self._backend, lambda after, limit: {build})",
-        # The builder runs only for the first row, but a misspelled option should fail at once.
-        setup=("query_builders.checked(given)",),
     )
 
 
@@ -279,13 +276,10 @@ def methods_in_loop(path: str, class_name: str) -> Iterator[Method]:
 
 
 def with_named_options(method: Method) -> Method:
-    """Give a method a keyword parameter for each option, and collect their values in `given`.
-
-    `**options` stays, so that the builder can report an unknown keyword with the valid ones.
-    """
+    """Give a method a keyword parameter for each option, and collect their values in `given`."""
     option_set = OPTION_SETS[method.option_set]
     parameters = deepcopy(method.parameters)
-    parameters.kwarg.annotation = ast.parse("Unpack[NoOptions]", mode="eval").body
+    parameters.kwarg = None
     names = []
     for statement in statements(option_set.path, method.option_set):
         if isinstance(statement, ast.AnnAssign):
@@ -295,7 +289,7 @@ def with_named_options(method: Method) -> Method:
             parameters.kw_defaults.append(ast.Constant(OPTION_DEFAULTS.get(name)))
     check_collector(option_set.collector, names)
     passed_on = [name for name in names if name not in method.own_options]
-    collect = f"given = {option_set.collector}(options, {', '.join(passed_on)})"
+    collect = f"given = {option_set.collector}({', '.join(passed_on)})"
     return replace(
         method,
         parameters=parameters,
@@ -304,9 +298,21 @@ def with_named_options(method: Method) -> Method:
     )
 
 
+def with_advice_on_lines(method: Method) -> Method:
+    """Let a method that takes lines answer a call such as `ship("MUG", 1)` with the right one."""
+    names = [parameter.arg for parameter in method.parameters.args]
+    if "lines" not in names or "delta" in names:  # `adjust` does take a SKU and a number.
+        return method
+    arguments = ", ".join(names).replace("lines", '{"MUG": 1}')
+    parameters = deepcopy(method.parameters)
+    parameters.vararg = ast.arg("_surplus", ast.Name("Never"))
+    check = f"if _surplus:\n    raise too_many_arguments('{method.name}({arguments})')"
+    return replace(method, parameters=parameters, setup=(check, *method.setup))
+
+
 def check_collector(collector: str, options: list[str]) -> None:
     """Raise ValueError unless a collector takes these options, which are passed by position."""
-    _, *parameters = function_named(COLLECTORS, collector).parameters.args
+    parameters = function_named(COLLECTORS, collector).parameters.args
     if [parameter.arg for parameter in parameters] != options:
         raise ValueError(f"{collector} in {COLLECTORS} must take {options}, in this order")
 
@@ -316,7 +322,7 @@ def check_collector(collector: str, options: list[str]) -> None:
 
 def method_text(method: Method) -> str:
     if method.option_set:
-        method = with_named_options(method)
+        method = with_advice_on_lines(with_named_options(method))
     parameters = ast.unparse(method.parameters)
     if not method.parameters.posonlyargs:
         parameters = f"self, {parameters}"

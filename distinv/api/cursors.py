@@ -33,8 +33,10 @@ def decode_cursor(text: str | None) -> Any:
     return tuple(found) if isinstance(found, list) else found
 
 
-def cursor_of(after: Cursor | None) -> Any:
-    """Return the `after` argument of a method, decoded if it is in the text form."""
+def cursor_of(after: Cursor | list[Any] | None) -> Any:
+    """Return the `after` argument of a method, decoded if it is in the text or JSON form."""
+    if isinstance(after, list):
+        return tuple(after)
     if isinstance(after, str) and after.startswith(_PREFIX):
         with suppress(InvalidRequest):
             return decode_cursor(after)

@@ -42,9 +42,17 @@ def moment_of(name: str, value: int | datetime | None) -> Moment:
     seq = exact_int(value)
     if type(seq) is not int or not 0 <= seq < 1 << 63:
         raise InvalidRequest(
-            f"`{name}` must be a seq or a datetime with a time zone, or a date, not {value!r:.60}."
+            f"`{name}` must be a seq or a datetime with a time zone, or a date, not {value!r:.60}. "
+            f"For a day, pass {name}={_example_date(value)!r}."
         )
     return Moment(seq, is_time=False)
+
+
+def _example_date(value: object) -> date:
+    try:
+        return datetime.fromisoformat(str(value)).date()
+    except ValueError:
+        return date(2026, 1, 31)
 
 
 def pinning_cursor(page: PastLevels) -> Cursor | None:

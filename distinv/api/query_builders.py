@@ -473,6 +473,8 @@ def ledger(
             archived, or `until` is a seq that does not exist yet.
     """
     since = start_of(since)
+    if isinstance(since, str):
+        moment_of("since", since)  # This raises an error that shows the right call.
     at = isinstance(since, datetime)
     newest_first = checked_flag("newest_first", newest_first, InvalidRequest)
     query = queries.LedgerQuery(

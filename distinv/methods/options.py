@@ -3,10 +3,8 @@
 A method has a parameter for each option, so that editors can show it. Only the options that are set
 are passed on, because a builder is faster without any.
 
-`unknown` is the method's own `**options`. It is filled in place, and returned. Any keywords that
-it already has are misspelled, and the builder raises TypeError for them. The builder also validates
-the values. The parameters follow the order of `CommandOptions` and `ReadOptions`, which
-tools/generate_methods.py checks.
+The builder validates the values. The parameters follow the order of `CommandOptions` and
+`ReadOptions`, which tools/generate_methods.py checks.
 """
 
 from __future__ import annotations
@@ -15,7 +13,6 @@ from typing import Any
 
 
 def call_options(
-    unknown: Any,
     reason: object,
     reference: object,
     note: object,
@@ -25,7 +22,7 @@ def call_options(
     timeout: object = None,
 ) -> Any:
     """Return the `CommandOptions` that are set. Only `hold` passes `timeout` on as an option."""
-    given = unknown
+    given = {}
     if reason is not None:
         given["reason"] = reason
     if reference is not None:
@@ -43,9 +40,9 @@ def call_options(
     return given
 
 
-def query_options(unknown: Any, read: object, min_seq: object, timeout: object) -> Any:
+def query_options(read: object, min_seq: object, timeout: object) -> Any:
     """Return the `ReadOptions` that differ from their defaults."""
-    given = unknown
+    given = {}
     if read != "linearizable":
         given["read"] = read
     if min_seq is not None:
@@ -53,3 +50,8 @@ def query_options(unknown: Any, read: object, min_seq: object, timeout: object) 
     if timeout is not None:
         given["timeout"] = timeout
     return given
+
+
+def too_many_arguments(example: str) -> TypeError:
+    """Return the error for a call such as `ship("MUG", 1)`, given a correct call of that method."""
+    return TypeError(f"too many positional arguments; call {example}, with any options as keywords")

@@ -46,7 +46,6 @@ class Client(nullcontext):
     def __getattr__(self, name):
         def method(*given, **named):
             arguments = signature(getattr(InventoryClient, name)).bind(None, *given, **named)
-            assert not arguments.arguments.get("options"), "unknown keyword arguments"
             raise Called(name, repr(arguments))
 
         return method

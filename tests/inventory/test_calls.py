@@ -103,7 +103,7 @@ def test_transfer_rejects_equal_locations_and_per_line_locations() -> None:
 
 
 @every_builder
-@pytest.mark.parametrize("lines", [{}, [], "A", [("A", 1)], 5, None, b"A"])
+@pytest.mark.parametrize("lines", [{}, [], "A", [("A",)], 5, None, b"A"])
 def test_malformed_lines_are_rejected(build: Any, lines: Any) -> None:
     with pytest.raises(InvalidRequest):
         build(lines)

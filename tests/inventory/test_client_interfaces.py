@@ -27,11 +27,10 @@ CLASSES = {"async": ASYNC, "sync": distinv.sync.InventoryClient, "store": distin
 
 
 def options_of(options: type) -> list[Parameter]:
-    named = [
+    return [
         (name, inspect.Parameter.KEYWORD_ONLY, "linearizable" if name == "read" else None)
         for name in options.__annotations__
     ]
-    return [*named, ("options", inspect.Parameter.VAR_KEYWORD, inspect.Parameter.empty)]
 
 
 SHARED: dict[str, list[Parameter]] = {
@@ -107,7 +106,8 @@ def test_every_builder_is_exposed_as_a_method(face: type) -> None:
     for name, builder in (calls.BUILDERS | query_builders.BUILDERS).items():
         method = getattr(face, name)
         options = SHARED["Commands" if name in calls.BUILDERS else "Queries"]
-        assert shape(method) == shape(builder)[:-1] + options
+        accepted = [parameter for parameter in shape(method) if parameter[0] != "_surplus"]
+        assert accepted == shape(builder)[:-1] + options
         missing = {*inspect.getdoc(builder).splitlines()} - {*inspect.getdoc(method).splitlines()}
         assert all("**options:" in line for line in missing)
 

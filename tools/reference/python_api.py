@@ -166,7 +166,7 @@ def _function(name: str, definition: Definition) -> str:
         return paragraphs(_code(f"{name}: {result}"), prose(docstring))
     parameters = _parameters(node)
     if common := _COMMON_OPTIONS.search(docstring):
-        hidden = [*common[1].split(", "), "**options"]
+        hidden = common[1].split(", ")
         parameters = [each for each in parameters if each.partition(":")[0] not in hidden]
         parameters = [*(parameters[:-1] if parameters[-1:] == ["*"] else parameters), "**options"]
         link = f"[`{common[2]}`](#{common[2].lower()})"
@@ -192,8 +192,10 @@ def _parameters(function: Function) -> list[str]:
     found = list(map(shown, positional, defaults))
     if given.posonlyargs:
         found.insert(len(given.posonlyargs), "/")
-    if given.vararg or given.kwonlyargs:
-        found.append("*" + (shown(given.vararg) if given.vararg else ""))
+    if given.vararg and not given.vararg.arg.startswith("_"):
+        found.append("*" + shown(given.vararg))
+    elif given.kwonlyargs:
+        found.append("*")
     found += map(shown, given.kwonlyargs, given.kw_defaults)
     if given.kwarg:
         found.append("**" + shown(given.kwarg))
