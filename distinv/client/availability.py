@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import json
 import logging
+import re
 from typing import NamedTuple
 
 from distinv._util.hosts import format_address
@@ -35,6 +37,28 @@ NO_SERVER_ADVICE = (
     "Start a server with `distinv serve`, or check the cluster name, the key and the "
     "addresses (`servers=` or `--servers`). Run `distinv doctor` to find the cause."
 )
+
+
+def _address_in(text: str) -> str | None:
+    """Return "HOST:PORT" if the text looks like an address or a URL."""
+    _, scheme, rest = text.strip().rpartition("://")
+    address = rest.partition("/")[0]
+    if re.fullmatch(r"\S+:\d+", address):
+        return address
+    if scheme or re.fullmatch(r"localhost|\d+(\.\d+){3}", address):
+        return f"{address}:PORT"
+    return None
+
+
+def _advice_for(cluster_name: str) -> str:
+    """Return what to do if no server of this cluster answers."""
+    addresses = [_address_in(part) for part in cluster_name.split(",")]
+    if not all(addresses):
+        return NO_SERVER_ADVICE
+    return (
+        "The cluster's name looks like an address. Pass the name and the addresses separately, as "
+        f'in `InventoryClient("shop", servers={json.dumps(addresses)})`. {NO_SERVER_ADVICE}'
+    )
 
 
 class ConnectionProblems:
@@ -102,7 +126,7 @@ class ConnectionProblems:
         if self._denied is None:
             return NoServer(
                 f"No server of the cluster {self._cluster_name!r} answers.{attempts} "
-                f"{NO_SERVER_ADVICE}{self._foreign}"
+                f"{_advice_for(self._cluster_name)}{self._foreign}"
             )
         return self._error_for(self._denied)
 
