@@ -113,6 +113,7 @@ def test_only_io_layers_import_async_libraries() -> None:
         "client.follower_pages",
         "client.lending",
         "client.live",
+        "client.watch_start",
         "client.watchdog",
         "client.loop_thread",
         "partitions",

@@ -132,6 +132,18 @@ class Backend(ABC):
     async def next_history(self, watch: Watch) -> History:
         """Return the next history rows for a watch, waiting up to a second if there are none."""
 
+    def start_watch(self, watch: Watch) -> None:  # noqa: B027
+        """Arrange for a watch to get its position no later than the next command or query."""
+
+    async def advance(self, watch: Watch) -> History:
+        """Like `next_history`, for a watch that a concurrent call may start."""
+        if watch.has_position:
+            return await self.next_history(watch)
+        if (error := watch.start_error) is not None:
+            watch.start_error = None
+            raise error
+        return watch.start_at(await self.next_history(Watch()))
+
     def watch(
         self,
         prefix: str,
@@ -141,9 +153,11 @@ class Backend(ABC):
     ) -> AsyncStream[Change | Progress]:
         """Return the events of `AsyncInventory.watch`."""
         watch = Watch(prefix, location, after, kinds)
+        if not watch.has_position:
+            self.start_watch(watch)
 
         async def more() -> Iterable[Change | Progress]:
-            return watch.read(await self.next_history(watch))
+            return watch.read(await self.advance(watch))
 
         return AsyncStream(more)
 

@@ -24,7 +24,7 @@ from distinv.api.values import (
     low_stock_of,
     reservation_of,
 )
-from distinv.errors import InvalidRequest, WatchCompacted
+from distinv.errors import DistinvError, InvalidRequest, WatchCompacted
 from distinv.inventory.protocol.compatibility import effects_of
 from distinv.inventory.protocol.history import (
     DEFAULT_REASONS,
@@ -166,6 +166,10 @@ class Watch:
         self._cluster = 0
         """Cluster id, from the token or the first response. It stays 0 for a standalone store."""
         self._token: WatchToken | None = None
+        self.start: History | None = None
+        """The response from which `start_at` took the position."""
+        self.start_error: DistinvError | None = None
+        """The reason why a call was sent before this watch had a position."""
         self.answered = False
         """Whether the first response has arrived. Only later queries may wait for changes."""
         self.is_caught_up = False
@@ -175,6 +179,18 @@ class Watch:
         elif after is not None:
             self._token = parse_token(str(after))
             self._cluster = self._token.cluster
+
+    @property
+    def has_position(self) -> bool:
+        return self._token is not None
+
+    def start_at(self, answer: History) -> History:
+        """Start a watch "from now" where a response ends. Return the first such response."""
+        if self.start is None:
+            self.start = answer
+            self._cluster = answer.cluster
+            self._token = WatchToken(answer.cluster, *answer.end, checksum=answer.end_checksum)
+        return self.start
 
     def query(self) -> PreparedQuery[History]:
         """Return the next history query."""

@@ -34,6 +34,7 @@ from distinv.client.attempts import Attempt, Attempts, is_rejection, is_unsuppor
 from distinv.client.availability import RETRY_AFTER
 from distinv.client.driver import ClientDriver, yield_to_io
 from distinv.client.open_calls import Completion
+from distinv.client.watch_start import WatchStarter
 from distinv.config import SECOND, Timing
 from distinv.credentials import Claims
 from distinv.discovery.static import StaticDiscovery
@@ -46,6 +47,7 @@ from distinv.errors import (
     OutcomeUnknown,
     Overloaded,
     PermissionDenied,
+    TimedOut,
     Unavailable,
     WrongEventLoop,
 )
@@ -107,6 +109,7 @@ class ClientBackend(Backend):
         self.is_closed = False
         self.is_in_own_loop: Callable[[], bool] = lambda: True
         """Function that returns whether the caller runs in the client's event loop."""
+        self.watch_starter = WatchStarter()
         self._timing = timing
         self._tracer = tracer
 
@@ -144,7 +147,11 @@ class ClientBackend(Backend):
         body, now = call.encode(), monotonic_us()
         deadline = now + (self.timeout_us if timeout is None else span_us(timeout))
         attempt = attempts.register(Attempt(attempts, key)) if key else None
+        starter = self.watch_starter
         try:
+            if starter.unstarted or starter.waiting_commands:
+                await self._wait_for_watches(attempt, deadline)
+                now = monotonic_us()
             # The key is withheld from the session, so that OutcomeUnknown carries the session and
             # number of this attempt.
             id = driver.session.submit(body, now, deadline, None, trace)
@@ -156,6 +163,14 @@ class ClientBackend(Backend):
                 raise
             raise reported from error
         return call, id, driver.track(id, now, attempt), attempt, deadline
+
+    async def _wait_for_watches(self, attempt: Attempt | None, deadline: int) -> None:
+        try:
+            await self.watch_starter.before_command(self, deadline)
+        except anyio.get_cancelled_exc_class():
+            if attempt is not None:
+                self.attempts.end(attempt, TimedOut())  # Nothing was sent.
+            raise
 
     async def end(self, begun: _Begun[T]) -> T:
         call, id, future, attempt, deadline = begun
@@ -226,8 +241,10 @@ class ClientBackend(Backend):
         query_builders.resolve(key)  # Validates the key.
 
         async def lookup() -> Receipt | RejectionError | None:
+            if self.watch_starter.unstarted:
+                await self.watch_starter.start(self, deadline)
             found = await self._decide(key, deadline)
-            found = await resolve_parts(self, found, partial(self._query_until, deadline=deadline))
+            found = await resolve_parts(self, found, partial(self.query_until, deadline=deadline))
             return found.conclude()
 
         return await self.attempts.resolve(key, partial(self.fence, key, deadline), lookup)
@@ -239,7 +256,7 @@ class ClientBackend(Backend):
         """
         # Session ids are only meaningful within one cluster, so learn its id first.
         if not self.cluster_id():
-            await self._query_until(query_builders.resolve(key), deadline)
+            await self.query_until(query_builders.resolve(key), deadline)
         try:
             for abandoned in self.attempts.abandoned(key):
                 await self._decide(abandoned, deadline)
@@ -263,11 +280,11 @@ class ClientBackend(Backend):
             assert ended.value is not None
             return Resolution(key, KeyStatus.DECIDED, 0, decode_outcome(ended.value))
         prepared = query_builders.resolve(key)
-        found = await self._query_until(prepared, deadline)
+        found = await self.query_until(prepared, deadline)
         if found.status is KeyStatus.UNDECIDED:
             undecided = found.session
             await driver.call(lambda now: session.end_session(undecided, now, deadline))
-            found = await self._query_until(prepared, deadline)
+            found = await self.query_until(prepared, deadline)
         return found
 
     def server_protocols(self) -> ServerProtocols:
@@ -285,7 +302,12 @@ class ClientBackend(Backend):
         return 0 if self.endpoint is None else self.endpoint.cluster_id
 
     async def query(self, prepared: PreparedQuery[T]) -> T:
-        return await self._query_until(prepared, *self.read_options(prepared))
+        deadline, linearizable, min_seq, may_extend = self.read_options(prepared)
+        if self.watch_starter.unstarted:
+            start_seq = await self.watch_starter.start(self, deadline, linearizable)
+            if not linearizable:  # A server that is further behind would leave a gap.
+                min_seq = max(min_seq, start_seq)
+        return await self.query_until(prepared, deadline, linearizable, min_seq, may_extend)
 
     def read_options(self, prepared: PreparedQuery[T]) -> tuple[int, bool, int, bool]:
         """Return a query's (deadline, linearizable, min_seq, may_extend). Raises InvalidRequest."""
@@ -299,6 +321,9 @@ class ClientBackend(Backend):
         may_extend = timeout is None and self.has_default_timeout
         return self.deadline(timeout), read == "linearizable", min_seq or 0, may_extend
 
+    def start_watch(self, watch: Watch) -> None:
+        self.watch_starter.unstarted.add(watch)
+
     async def next_history(self, watch: Watch) -> History:
         """Return the next history rows.
 
@@ -311,7 +336,7 @@ class ClientBackend(Backend):
         while True:
             try:
                 deadline = self.deadline(None)
-                return await self._query_until(
+                return await self.query_until(
                     watch.query(), deadline, False, may_extend=True, patience_us=patience_us
                 )
             except HistoryMismatch:
@@ -336,7 +361,7 @@ class ClientBackend(Backend):
         with anyio.CancelScope(shield=True):
             await super().release_on_error(release)
 
-    async def _query_until(
+    async def query_until(
         self,
         prepared: PreparedQuery[T],
         deadline: int,

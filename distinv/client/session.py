@@ -174,6 +174,11 @@ class ClientSession:
         if isinstance(error, HistoryMismatch):
             raise error
 
+    def why_reads_wait(self) -> DistinvError:
+        """Return the error for an unsent call that has waited in vain for a linearizable read."""
+        reasons = (read.reason for read in self.pending_reads if read.linearizable)
+        return self.traffic.unavailable(next(filter(None, reasons), ""))
+
     def _check_room(self) -> None:
         if len(self._calls) >= self._calls_max:
             raise Overloaded("This client has too many pending calls.", retry_after=RETRY_AFTER)

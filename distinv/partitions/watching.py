@@ -12,8 +12,8 @@ import anyio
 from anyio.abc import TaskGroup
 from attrs import evolve
 
-from distinv.api.backend import Backend
 from distinv.api.watching import Watch
+from distinv.client.backend import ClientBackend
 from distinv.errors import ConfigError, DistinvError, InvalidRequest, WatchCompacted
 from distinv.inventory.protocol.ownership import LAYOUT_SKU
 from distinv.inventory.protocol.queries import History
@@ -28,7 +28,7 @@ class MergedWatch:
 
     def __init__(
         self,
-        clients: Sequence[Backend],
+        clients: Sequence[ClientBackend],
         ready: Callable[[], Awaitable[TaskGroup]],
         prefix: str,
         location: str | None,
@@ -50,17 +50,21 @@ class MergedWatch:
         }
         self._tokens: dict[int, str] = {}
         """Token of the last event delivered from each partition."""
-        self._from_now = after is None
         self._polling: set[int] = set()
         """Partitions with a query in flight, or with a response that has not been read."""
         self._responses: dict[int, History | DistinvError] = {}
         self._arrived: anyio.Event | None = None
+        if after is None:
+            for client, watch in zip(clients, self._watches.values(), strict=True):
+                others = [other for other in clients if other is not client]
+                client.watch_starter.unstarted.add(watch, others)
 
     async def more(self) -> list[Change | Progress]:
         """Wait for the next response from any partition, and return its events."""
+        starts_now = not any(watch.has_position for watch in self._watches.values())
         group = await self._ready()
         if not self._tokens:
-            await self._begin()
+            await self._begin(starts_now=starts_now)
         for number in self._watches:
             if number not in self._polling:
                 self._polling.add(number)
@@ -82,20 +86,20 @@ class MergedWatch:
                 oldest_token="_".join((self._tokens | {number: error.oldest_token}).values()),
             ) from error
 
-    async def _begin(self) -> None:
+    async def _begin(self, *, starts_now: bool) -> None:
         """Query every partition once, because the combined watch token needs a position from each
         partition.
         """
         first = await gather(self._watches, self._next_history)
         for number, watch in self._watches.items():
-            if self._from_now:
-                watch.skip(first[number])
+            if starts_now:  # The first event is a `Progress`, as with a single cluster.
+                first[number] = watch.start_at(first[number])
             self._tokens[number] = str(watch.token)
         self._polling.update(first)
         self._responses.update(first)
 
     async def _next_history(self, number: int) -> History:
-        return await self._clients[number - 1].next_history(self._watches[number])
+        return await self._clients[number - 1].advance(self._watches[number])
 
     async def _poll(self, number: int) -> None:
         """Fetch a partition's next response, and wake `more` even if this task is cancelled."""

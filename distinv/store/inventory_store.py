@@ -366,6 +366,13 @@ class StoreBackend(Backend):
         self._tick()
         return self.machine.query(query)
 
+    def start_watch(self, watch: Watch) -> None:
+        prepared = watch.query()
+        try:
+            watch.start_at(prepared.value(self._run(self._answer, prepared.encode())))
+        except DistinvError as error:
+            watch.start_error = error
+
     async def next_history(self, watch: Watch) -> History:
         prepared = watch.query()
         query = prepared.encode()

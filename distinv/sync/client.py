@@ -34,6 +34,7 @@ from distinv.api.watching import Watch
 from distinv.client import client, live
 from distinv.client.loop_thread import LoopThread
 from distinv.client.status import KnownServer
+from distinv.client.watch_start import UnstartedWatches
 from distinv.config import SECOND, Config
 from distinv.discovery.api import DiscoveryFactory
 from distinv.errors import ConfigError, DistinvError, Unavailable
@@ -92,6 +93,8 @@ class ThreadBackend(Backend, Generic[Client]):
         self._make: Callable[[], Client] = make
         self._event_loop = event_loop
         self._closed = False
+        self.unstarted_watches = UnstartedWatches()
+        """Shared with the running client, which may not exist yet when a watch is created."""
         self.connections: dict[int, _Connection[Client]] = {}
         """The running client of each process, by process id. Each process needs its own, because
         threads do not survive a fork.
@@ -152,6 +155,8 @@ class ThreadBackend(Backend, Generic[Client]):
         made = self._make()
         # A partitioned client has several sessions, and lends none of them.
         backend = backend_of(made) if isinstance(made, client.InventoryClient) else None
+        if backend is not None:
+            backend.watch_starter.unstarted = self.unstarted_watches
         # The loop must not refer to `self`, which could then never be collected.
         loop = LoopThread(
             made,
@@ -207,6 +212,9 @@ class ThreadBackend(Backend, Generic[Client]):
             return backend_of(client).server_protocols()
 
         return self.call(in_loop)
+
+    def start_watch(self, watch: Watch) -> None:
+        self.unstarted_watches.add(watch)
 
     async def next_history(self, watch: Watch) -> History:
         return self.call(lambda client: backend_of(client).next_history(watch))
@@ -344,6 +352,7 @@ def borrow(
     made = InventoryClient(backend_of(entered).cluster_name, servers=())
     backend = backend_of(made)
     backend.claims = backend_of(entered).claims
+    backend.unstarted_watches = backend_of(entered).watch_starter.unstarted
     backend.connections[process_key()] = _Connection(portal, entered, is_borrowed=True, owner=owner)
     return made
 

@@ -43,7 +43,7 @@ class DirectCalls:
     async def exchange(self, call: Call[T], timeout: Timeout, trace: bytes = b"") -> T:
         """Send a command and return its result, on this thread if the session is free."""
         backend = self.backend
-        lender = self.loop.free_lender()
+        lender = self._free_lender()
         if lender is not None:
             body = call.encode()
             deadline = backend.deadline(timeout)
@@ -71,7 +71,7 @@ class DirectCalls:
 
     async def query(self, prepared: PreparedQuery[T]) -> T:
         """Run a query and return its result, on this thread if the session is free."""
-        lender = self.loop.free_lender()
+        lender = self._free_lender()
         if lender is not None:
             deadline, linearizable, min_seq, may_extend = self.backend.read_options(prepared)
             body = prepared.encode()
@@ -93,6 +93,12 @@ class DirectCalls:
                 assert completion.value is not None
                 return prepared.value(completion.value)
         return self.loop.call(lambda: self.backend.query(prepared))
+
+    def _free_lender(self) -> Lender | None:
+        starter = self.backend.watch_starter
+        if starter.unstarted or starter.waiting_commands:
+            return None  # Only the loop starts watches.
+        return self.loop.free_lender()
 
     def _complete(self, lender: Lender, loan: Loan) -> Completion | None:
         """Return the completion of a call, or None if it has not begun and must run in the loop.

@@ -15,7 +15,7 @@ from typing import Any, ClassVar, Literal
 import anyio
 
 from distinv._util import clock as machine
-from distinv.client import backend, client, follower_pages, lending, live
+from distinv.client import backend, client, follower_pages, lending, live, watch_start
 from distinv.client import driver as client_driver
 from distinv.config import SECOND
 from distinv.files.booking import pacing
@@ -39,6 +39,7 @@ _READERS = (
     client,
     backend,
     lending,
+    watch_start,
     pacing,
 )
 """Modules that read the clock through the name `monotonic_us`.

@@ -113,7 +113,6 @@ def test_blocking_partitioned_client_watches_exports_and_imports(
     shop: sync.PartitionedClient, tmp_path: Path
 ) -> None:
     watch = shop.watch()
-    next(watch)
     receipt = shop.receive({B: 1})
     assert next(each for each in watch if isinstance(each, Change)).seq == receipt.seq
     shop.partition(B).reverse(receipt.seq)

@@ -82,6 +82,16 @@ def test_blocking_client_supports_holds_files_and_watches(
 
 
 @pytest.mark.slow
+def test_watch_includes_the_next_command_of_an_idle_client(shop: InventoryClient) -> None:
+    for _ in range(20):  # Most of these calls could borrow the session.
+        changes = shop.watch()
+        sale = shop.ship({"A": 1})
+        first = next(changes)
+        assert isinstance(first, Change)
+        assert first.seq == sale.seq
+
+
+@pytest.mark.slow
 def test_watch_sees_changes_made_in_another_thread(shop: InventoryClient) -> None:
     changes = shop.watch(kinds="ship")
     next(changes)  # No change is missed after this point.
