@@ -15,6 +15,7 @@ import nox
 ROOT = Path(__file__).parent
 PYTHONS = nox.project.python_versions(nox.project.load_toml(ROOT / "pyproject.toml"))
 FOR_TESTS = ("-e", ".[test]", "pip")  # A test installs a plugin, and uv's environments lack pip.
+DATA_LIBRARIES = ("pandas", "polars", "cattrs")  # Only slow tests need them, and two are large.
 SEEDS = 20
 FULL_SEEDS = 200
 
@@ -115,7 +116,7 @@ def affected(session: nox.Session) -> None:
 
 
 def _run_with_programs(session: nox.Session, *options: str) -> None:
-    session.install(*FOR_TESTS, "-r", "examples/oscar_shop/requirements.txt")
+    session.install(*FOR_TESTS, *DATA_LIBRARIES, "-r", "examples/oscar_shop/requirements.txt")
     programs = session.cache_dir.absolute() / "programs"
     session.env["PATH"] = f"{os.environ['PATH']}:{programs}/usr/bin:{programs}/usr/sbin"
     session.run(".ci/install-programs", str(programs), external=True)

@@ -9,12 +9,13 @@ from typing import Literal
 from attrs import field, frozen
 
 from distinv._util.pickles import load_older_pickles
+from distinv._util.plain_data import PlainData
 from distinv.layout import Layout
 from distinv.model import LevelChange, Line, LineError, Question, StatusCount
 
 
 @frozen
-class ImportReport:
+class ImportReport(PlainData):
     """The result of an import. The whole file was accepted if `errors` is empty.
 
     `lines` is the sum of `applied`, `replayed`, `refused` and `without_effect`, unless the import

@@ -17,6 +17,7 @@ from distinv._util.layout_limits import SIZE_MAX, check_limits, check_settings, 
 from distinv._util.messages import Message, text_of
 from distinv._util.paths import expand_home
 from distinv._util.pickles import load_older_pickles
+from distinv._util.plain_data import PlainData
 from distinv.errors import InvalidRequest, StorageError
 
 IGNORE = "ignore"
@@ -41,7 +42,7 @@ DETECTED_OPTIONS = ("encoding", "separator", "decimal", "sheet", "repeated_lines
 
 
 @frozen(kw_only=True)
-class SkipRule:
+class SkipRule(PlainData):
     """Selects the rows that an import skips, by the words in their cells. "" is an empty cell."""
 
     when: Mapping[str, tuple[str, ...]] = field(factory=dict, hash=False)
@@ -68,7 +69,7 @@ class SkipRule:
 
 
 @frozen(kw_only=True)
-class Layout:
+class Layout(PlainData):
     """Everything needed to read one kind of file. A setting of None is detected in each file.
 
     Fields that are also options of `import_file` have the same meaning as there. An *entry* is

@@ -4,19 +4,21 @@ from __future__ import annotations
 
 import dataclasses
 import json
-from collections.abc import AsyncIterator, Iterator, Mapping
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 from datetime import datetime
 from decimal import Decimal
 from functools import cache
 from inspect import signature
+from operator import attrgetter
 from typing import Any
 
 import attrs
 
 from distinv import errors
+from distinv._util.plain_data import PlainData
 from distinv.api.cursors import encode_cursor
 from distinv.errors import DistinvError
-from distinv.model import Page, Receipt
+from distinv.model import Page
 
 WIDE_ID = {"wide_id": True}
 """Metadata of a field with 64-bit ids, which lose digits as numbers in JavaScript.
@@ -26,7 +28,8 @@ In JSON, such a field is accompanied by `NAME_str`, which has the ids as decimal
 
 _SCALARS = frozenset({str, int, bool, type(None)})
 _VALUE_MODULES = ("distinv.model", "distinv.import_report")
-"""The modules whose classes msgspec can encode as they are."""
+"""The modules whose classes are encoded with their fields in alphabetical order."""
+_SCALAR_ANNOTATIONS = ("str", "int", "bool", "datetime")
 _signature = cache(signature)
 
 
@@ -61,12 +64,13 @@ def _encodable(value: Any) -> Any:
     """Replace the parts of a value that msgspec would encode wrongly or not at all."""
     kind: type = type(value)
     if isinstance(value, Page):
-        page = {"items": value.items, "next": encode_cursor(value.next), "as_of": value.as_of}
+        items = _with_sorted_fields(value.items)
+        page = {"items": items, "next": encode_cursor(value.next), "as_of": value.as_of}
         return page | {"archived_to": value.archived_to} if value.archived_to else page
-    if isinstance(value, Receipt):
-        _ = value.levels  # Levels are computed lazily, and the encoder skips unset fields.
-    if kind in _SCALARS or kind.__module__ in _VALUE_MODULES:
+    if kind in _SCALARS:
         return value
+    if kind.__module__ in _VALUE_MODULES:
+        return _with_sorted_fields(value)
     if isinstance(value, DistinvError):
         return {**plain_error(value), "detail": str(value)}
     if attrs.has(kind) and wide_ids(kind):
@@ -78,6 +82,37 @@ def _encodable(value: Any) -> Any:
     if isinstance(value, Iterator | AsyncIterator):
         raise TypeError("cannot convert an iterator to JSON; collect its rows in a list first")
     return [*map(_encodable, value)] if isinstance(value, list | tuple) else value
+
+
+def _with_sorted_fields(value: Any) -> Any:
+    """Sort the fields of values. msgspec's own sorting would reorder their mappings too."""
+    if isinstance(value, PlainData):
+        kind: type = type(value)
+        return _field_sorter(kind)(value)
+    if isinstance(value, (tuple, list)):
+        return [*map(_with_sorted_fields, value)]
+    return value
+
+
+@cache
+def _field_sorter(kind: type) -> Callable[[Any], Any]:
+    """Return a function that copies a value to a struct, which is faster to build than a dict."""
+    import msgspec
+
+    fields = [each for each in attrs.fields(kind) if not each.name.startswith("_")]
+    fields.sort(key=lambda each: (each.inherited, each.name))
+    types = {each.name: str(each.type).removesuffix(" | None") for each in fields}
+    nested = [name for name in types if types[name] not in _SCALAR_ANNOTATIONS]
+    struct = msgspec.defstruct(kind.__name__, list(types))
+    read_fields = attrgetter(*types)
+
+    def copy(value: Any) -> Any:
+        record = struct(*read_fields(value))
+        for name in nested:
+            setattr(record, name, _with_sorted_fields(getattr(value, name)))
+        return record
+
+    return copy
 
 
 @cache

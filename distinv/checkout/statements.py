@@ -10,6 +10,7 @@ from uuid import UUID
 from attrs import evolve, field, frozen
 
 from distinv._util.pickles import load_older_pickles
+from distinv._util.plain_data import PlainData
 from distinv.api.arguments import flag, time_us_of
 from distinv.checkout.baskets import Basket, basket_of, joined, of_items, outstanding, summed
 from distinv.errors import InvalidRequest
@@ -19,7 +20,7 @@ OrderNumber: TypeAlias = str | int | UUID
 
 
 @frozen
-class OrderStatus:
+class OrderStatus(PlainData):
     """A shop's answer to `Checkout.reconcile`, which says what has become of an order."""
 
     state: Literal["pending", "placed", "shipped", "cancelled"]

@@ -13,6 +13,7 @@ from attrs import field, frozen
 
 from distinv._util.hosts import format_address
 from distinv._util.pickles import load_older_pickles
+from distinv._util.plain_data import PlainData
 from distinv._util.times import (
     format_time,
 )
@@ -42,7 +43,7 @@ _LIMIT_WARNING_PERCENT = 80
 
 
 @frozen
-class KnownServer:
+class KnownServer(PlainData):
     """A server as the client knows it from beacons and server lists, without querying it."""
 
     node: int
@@ -74,7 +75,7 @@ class KnownServer:
 
 
 @frozen
-class ServerStatus:
+class ServerStatus(PlainData):
     """The status of one server.
 
     For a server that did not answer, fields that other servers do not report are None.
@@ -126,7 +127,7 @@ class ServerStatus:
 
 
 @frozen
-class CopyStatus:
+class CopyStatus(PlainData):
     """A learner that was started with `--never-vote`. It is listed until it is removed."""
 
     node: int = field(metadata=WIDE_ID)
@@ -140,7 +141,7 @@ class CopyStatus:
 
 
 @frozen
-class KeyStatus:
+class KeyStatus(PlainData):
     """A cluster key that at least one server accepts."""
 
     fingerprint: str
@@ -171,7 +172,7 @@ class KeyStatus:
 
 
 @frozen
-class ClusterStatus:
+class ClusterStatus(PlainData):
     """The status of a cluster: its leader, its servers and their progress."""
 
     name: str

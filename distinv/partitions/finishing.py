@@ -29,6 +29,7 @@ from functools import partial
 from attrs import frozen
 from msgspec.structs import replace
 
+from distinv._util.plain_data import PlainData
 from distinv.api import query_builders
 from distinv.errors import (
     DistinvError,
@@ -59,7 +60,7 @@ _REFERENCE = re.compile(
 
 
 @frozen
-class FinishReport:
+class FinishReport(PlainData):
     """Result of `finish_orders`: the number of interrupted orders with each outcome."""
 
     sold: int

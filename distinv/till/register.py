@@ -12,6 +12,7 @@ from attrs import field, frozen
 from msgspec.structs import replace
 
 from distinv._util.pickles import load_older_pickles
+from distinv._util.plain_data import PlainData
 from distinv._util.settings import check_type, checked_path
 from distinv.api.arguments import exact_int, rows_of, text, text_id, time_us_of
 from distinv.api.backend import Backend
@@ -46,7 +47,7 @@ _PAGE_RECEIPTS = 100
 
 
 @frozen
-class UnbookedReceipt:
+class UnbookedReceipt(PlainData):
     """A receipt of a `Till` that the inventory does not fully reflect yet."""
 
     number: str

@@ -60,7 +60,8 @@ def etag_of(value: object) -> str | None:
         content = value.state, value.lines, value.fulfilled, value.expires_at
     else:
         return None
-    return f'"{value.version}.{crc32(msgspec.msgpack.encode(content))}"'
+    encoded = msgspec.msgpack.encode(content, order="sorted")  # Tags must survive an upgrade.
+    return f'"{value.version}.{crc32(encoded)}"'
 
 
 def _etag_of_version(version: int) -> str:

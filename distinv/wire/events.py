@@ -7,6 +7,7 @@ from typing import TypeAlias
 import msgspec
 from attrs import define, frozen
 
+from distinv._util.plain_data import PlainData
 from distinv.credentials import Claims
 from distinv.entry import NodeId
 from distinv.transport.api import Address
@@ -71,7 +72,7 @@ class PeerSeen:
 
 
 @frozen
-class Notice:
+class Notice(PlainData):
     """A warning for the operator, repeated at most once per `Timing.notice_us`."""
 
     kind: str
