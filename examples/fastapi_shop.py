@@ -11,35 +11,40 @@ from contextlib import asynccontextmanager, suppress
 from fastapi import FastAPI, Request
 from fastapi.responses import JSONResponse
 
-from distinv import DistinvError, InventoryClient, LiveStock, Unavailable
+from distinv import DistinvError, InventoryClient, Level, LiveStock, Unavailable
 from distinv.http_errors import problem_of
 
 
 def create_app(inventory: InventoryClient | None = None) -> FastAPI:
-    inventory = inventory or InventoryClient("shop")
-    stock = LiveStock(inventory)
-
     @asynccontextmanager
     async def lifespan(app: FastAPI) -> AsyncIterator[None]:
-        async with inventory, stock:
+        # A closed client cannot be reopened, so each start creates its own.
+        async with inventory or InventoryClient("shop") as client, LiveStock(client) as stock:
+            app.state.inventory = client
+            app.state.stock = stock
             with suppress(Unavailable):  # Start even during an outage.
                 await stock.wait()
             yield
 
     app = FastAPI(lifespan=lifespan)
-    app.state.stock = stock
 
     @app.exception_handler(DistinvError)
     async def handle_error(request: Request, error: DistinvError) -> JSONResponse:
         problem = problem_of(error)
         return JSONResponse(problem.body, problem.status, problem.headers)
 
+    @app.get("/levels/{sku}")
+    async def level(sku: str) -> Level:
+        return await app.state.inventory.level(sku)
+
     @app.get("/products/{sku}")
     async def product(sku: str) -> dict[str, str | int]:
+        stock: LiveStock = app.state.stock
         return {"name": stock.get_item(sku).name, "available": stock.available(sku)}
 
     @app.put("/orders/{order}")
     async def place_order(order: str, lines: dict[str, int]) -> dict[str, int]:
+        inventory: InventoryClient = app.state.inventory
         receipt = await inventory.purchase(lines, reference=order, idempotency_key=f"order-{order}")
         return {"seq": receipt.seq}
 

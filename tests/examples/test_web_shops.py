@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import asynccontextmanager
 from pathlib import Path
 
 import anyio
@@ -71,3 +72,25 @@ async def test_fastapi_pages_do_not_wait_after_a_start_during_an_outage(anyio_ba
             cluster.heal()
             await app.state.stock.wait(timeout=30)
             assert (await web.get("/products/MUG")).status_code == 404
+
+
+@pytest.mark.slow
+@pytest.mark.filterwarnings("ignore:.*httpx.*testclient")
+def test_fastapi_shop_starts_twice_under_test_client(monkeypatch):
+    import fastapi_shop
+    from fastapi.testclient import TestClient
+
+    @asynccontextmanager
+    async def client_of_a_new_cluster(name):
+        async with MemoryCluster(1) as cluster, cluster.client() as inventory:
+            await inventory.put_item("MUG")
+            await inventory.receive({"MUG": 3})
+            yield inventory
+
+    monkeypatch.setattr(fastapi_shop, "InventoryClient", client_of_a_new_cluster)
+    app = fastapi_shop.create_app()
+    for _ in range(2):
+        with TestClient(app) as web:
+            assert web.get("/products/MUG").json()["available"] == 3
+            assert web.put("/orders/1", json={"MUG": 2}).status_code == 200
+            assert web.get("/levels/MUG").json()["available"] == 1
