@@ -19,6 +19,7 @@ import msgspec
 from attrs import frozen
 from starlette.responses import Response
 
+from distinv.api.json_values import to_json
 from distinv.errors import StaleVersion
 from distinv.model import Item, Level, Location, Reservation
 from distinv.web.problems import RequestError
@@ -57,11 +58,11 @@ def etag_of(value: object) -> str | None:
         content = value.name, value.unit, value.scale, value.discontinued, attributes
         content += value.barcodes
     elif isinstance(value, Reservation):
-        content = value.state, value.lines, value.fulfilled, value.expires_at
+        # The JSON form has the same field order in every release.
+        content = value.state, to_json(value.lines), to_json(value.fulfilled), value.expires_at
     else:
         return None
-    encoded = msgspec.msgpack.encode(content, order="sorted")  # Tags must survive an upgrade.
-    return f'"{value.version}.{crc32(encoded)}"'
+    return f'"{value.version}.{crc32(msgspec.msgpack.encode(content))}"'
 
 
 def _etag_of_version(version: int) -> str:
