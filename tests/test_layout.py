@@ -102,6 +102,7 @@ def test_only_io_layers_import_async_libraries() -> None:
     edge = (
         "_util.eventloop",
         "_util.own_thread",
+        "_util.lifecycle",
         "_util.prompt_future",
         "runtime",
         "transport",

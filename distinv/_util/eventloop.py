@@ -13,8 +13,9 @@ import selectors
 import socket
 import sys
 import time
-from collections.abc import Callable, Generator
-from contextlib import AbstractAsyncContextManager, AsyncExitStack, suppress
+from collections.abc import Callable, Coroutine, Generator
+from contextlib import AsyncExitStack, suppress
+from contextvars import copy_context
 from threading import get_ident
 from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar
 
@@ -32,6 +33,8 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 _GUESSES = 7
 """Number of waits for which the only readable socket is assumed to stay the only one."""
+_FREE_TASKS: set[object] = set()
+"""Strong references to running tasks, since asyncio keeps only weak ones."""
 
 
 class Future(Protocol[T]):
@@ -116,60 +119,33 @@ def threadsafe_scheduler() -> Callable[[Callable[[], object]], object]:
     return current_trio_token().run_sync_soon
 
 
-class Detached:
-    """Holds an async context manager open in a dedicated task, so that any task can close it.
+def is_trio() -> bool:
+    """Return whether the current task belongs to trio."""
+    return _asyncio_loop() is None
 
-    A task group must be exited by the task that entered it, but each notebook cell runs in a
-    different task. The context is also exited when the event loop ends.
+
+def start_free_task(
+    function: Callable[[], Coroutine[Any, Any, None]], on_end: Callable[[], None]
+) -> None:
+    """Start a task outside all task groups, with a copy of the caller's context variables.
+
+    `on_end` is called even if the task is cancelled before it starts.
     """
+    if (loop := _asyncio_loop()) is not None:
+        task = loop.create_task(function())
+        _FREE_TASKS.add(task)
+        task.add_done_callback(_FREE_TASKS.discard)
+        task.add_done_callback(lambda _: on_end())
+        return
+    from trio.lowlevel import spawn_system_task
 
-    def __init__(self, resource: AbstractAsyncContextManager[object]) -> None:
-        self._resource = resource
-        self._entered = anyio.Event()
-        self._closing = anyio.Event()
-        self._ended = anyio.Event()
-        self._error: Exception | None = None
-        self._task: object = None
-        """A strong reference to the task, since asyncio keeps only weak ones."""
-
-    async def open(self) -> None:
-        """Enter the context manager in its own task. If entering fails, raise the error here."""
-        if (loop := _asyncio_loop()) is not None:
-            self._task = loop.create_task(self._hold())
-        else:
-            from trio.lowlevel import spawn_system_task
-
-            self._task = spawn_system_task(self._hold)
+    async def run() -> None:
         try:
-            await self._entered.wait()
-        except BaseException:
-            self._closing.set()
-            raise
-        self._raise_error()
-
-    async def aclose(self) -> None:
-        """Exit the context. It closes even if the caller is cancelled."""
-        self._closing.set()
-        await self._ended.wait()
-        self._raise_error()
-
-    async def _hold(self) -> None:
-        try:
-            async with self._resource:
-                self._entered.set()
-                await self._closing.wait()
-        except Exception as error:
-            self._error = error
+            await function()
         finally:
-            self._entered.set()
-            self._ended.set()
+            on_end()
 
-    def _raise_error(self) -> None:
-        """Raise the task's error, if any, but only once."""
-        error = self._error
-        self._error = None
-        if error is not None:
-            raise error
+    spawn_system_task(run, name=function, context=copy_context())
 
 
 async def close_shielded(resource: Any) -> None:

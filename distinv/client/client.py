@@ -9,8 +9,6 @@ from collections.abc import Iterable
 from contextlib import AsyncExitStack
 from datetime import timedelta
 from functools import partial
-from types import TracebackType
-from typing import Self
 
 import anyio
 from attrs import evolve, fields_dict
@@ -18,19 +16,14 @@ from attrs import evolve, fields_dict
 from distinv._util.clock import monotonic_us
 from distinv._util.deprecation import renamed_members
 from distinv._util.entropy import random_id, randomness
-from distinv._util.eventloop import (
-    Detached,
-    close_shielded,
-    close_stack,
-    require_running_clock,
-    task_check,
-)
+from distinv._util.eventloop import close_shielded, require_running_clock, task_check
 from distinv._util.field_types import NUMBER_MAX
+from distinv._util.lifecycle import Lifecycle
 from distinv._util.settings import check_type, checked_flag, checked_list
 from distinv._util.wrong_with import refuses
 from distinv.api.arguments import Timeout
 from distinv.client.admin.key_change import BuildRequest, KeyChange
-from distinv.client.backend import ClientBackend, wrong_event_loop
+from distinv.client.backend import ClientBackend
 from distinv.client.backend import Tracer as Tracer
 from distinv.client.context import Context
 from distinv.client.driver import ClientDriver, log_plugin_error
@@ -65,6 +58,7 @@ from distinv.errors import (
     OutcomeUnknown,
     PermissionDenied,
     TimedOut,
+    WrongEventLoop,
 )
 from distinv.methods.async_inventory import AsyncInventory
 from distinv.transport.addresses import choose_binding
@@ -85,12 +79,16 @@ from distinv.wire.messages import KeyAnswer, StatusReply
 from distinv.wire.shared_limits import named_limits
 
 _NO_COMMIT = "The cluster did not commit a log entry in time."
+_LOOP_ENDED = (
+    "This InventoryClient is closed, because its event loop has ended or cancelled all tasks. Open "
+    "a new client, or use distinv.sync.InventoryClient, which can be called from anywhere."
+)
 _PLUGIN = re.compile(r"[A-Za-z0-9_-]{1,32}")
 
 
 @refuses("with", "use `async with`, or distinv.sync.InventoryClient in blocking code")
 @renamed_members(noticed="warnings", dismiss_server="decommission_server")
-class InventoryClient(AsyncInventory):
+class InventoryClient(AsyncInventory, Lifecycle):
     """Asynchronous client of a cluster.
 
     The client discovers the servers, follows the leader and retries automatically. Commands take
@@ -102,7 +100,7 @@ class InventoryClient(AsyncInventory):
 
     Where `async with` is impractical, as in a notebook, use `open` and `aclose`. Any task in the
     event loop that opened the client may call it. A call from another loop, such as a second
-    `asyncio.run`, raises `WrongEventLoop` without sending anything.
+    `asyncio.run`, raises `WrongEventLoop` without sending anything. Closing fails pending calls.
 
     Every command accepts the keywords in `CommandOptions`, and every query those in `ReadOptions`.
     A failed command raises `Refused`, `Unavailable` or `OutcomeUnknown`; see "Errors" in the
@@ -182,86 +180,36 @@ class InventoryClient(AsyncInventory):
         self._transport = registry.load("transport", "udp" if transport is None else transport)
         self._fallback = registry.transport("tcp") if transport is None else None
         self._random = randomness(seed)
-        self._stack = AsyncExitStack()
-        self._detached: Detached | None = None
 
     # --- Opening and closing ------------------------------------------------------------------
 
     def __repr__(self) -> str:
         backend = self._backend
-        state = "closed" if backend.is_closed else "open" if backend.driver else "unopened"
+        is_closed = backend.is_closed or (self._detached is not None and self._detached.has_ended)
+        state = "unopened" if backend.driver is None else "closed" if is_closed else "open"
         name = backend.claims.name if backend.claims else self._name
         return f"<{type(self).__name__} {self._cluster_name!r} name={name!r} {state}>"
 
-    async def __aenter__(self) -> Self:
-        """Open the client's sockets, and start discovering servers in the background.
-
-        Raises:
-            ConfigError: An address cannot be bound, the discovery cannot work with the transport,
-                or the client has already been opened.
-            PluginError: The transport plugin failed to start.
-        """
+    async def _open_resources(self, stack: AsyncExitStack) -> None:
+        """Open the client's sockets, and start discovering servers in the background."""
         if self._backend.driver is not None:
             raise ConfigError("an InventoryClient can be entered only once; create a new one")
         require_running_clock()
         self._backend.is_in_own_loop = task_check()
-        async with AsyncExitStack() as stack:
-            self._backend.driver = await self._open(stack)
-            self._stack = stack.pop_all()
-        self._backend.driver.start()
-        return self
+        driver = self._backend.driver = await self._open(stack)
+        stack.callback(self._close_driver, driver)
+        driver.start()
 
-    async def __aexit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        traceback: TracebackType | None,
-    ) -> None:
-        """Fail the calls that are still pending in other tasks, and close the sockets.
-
-        An exception from the block propagates unchanged, not wrapped in an exception group.
-        """
-        if not self._backend.is_in_own_loop():
-            raise wrong_event_loop()
+    def _close_driver(self, driver: ClientDriver) -> None:
+        """Fail the calls that are still pending in other tasks, and refuse new ones."""
         self._backend.is_closed = True
-        if self._backend.driver is not None:
-            self._backend.driver.close()
-        await close_stack(self._stack, error)
+        driver.close()
 
-    async def open(self) -> Self:
-        """Open the client without `async with`.
-
-        The client stays open until a task in this event loop awaits `aclose`, or the loop ends.
-
-        Returns:
-            This client.
-
-        Raises:
-            ConfigError: An address cannot be bound, or the client has already been opened.
-        """
-        detached = Detached(self)
-        await detached.open()
-        self._detached = detached
-        return self
-
-    async def aclose(self) -> None:
-        """Close a client that was opened with `open`, failing any pending calls.
-
-        Closing a client again has no effect.
-
-        Raises:
-            ConfigError: The client was opened by `async with`, which closes it automatically.
-        """
-        if self._backend.is_closed or self._backend.driver is None:
-            return
-        if self._detached is None:
-            raise ConfigError(
-                "aclose() can only close a client that was opened with open(); exit the `async "
-                "with` block instead"
-            )
-        if not self._backend.is_in_own_loop():
-            raise wrong_event_loop()
-        await self._detached.aclose()
+    def _on_early_end(self, failure: Exception | None) -> None:
+        """Make later calls raise the cause, instead of only saying that the client is closed."""
+        assert self._backend.driver is not None
+        self._backend.is_closed = False
+        self._backend.driver.failure = failure or WrongEventLoop(_LOOP_ENDED)
 
     async def _open(self, stack: AsyncExitStack) -> ClientDriver:
         config = self._config

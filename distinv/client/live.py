@@ -13,20 +13,18 @@ from collections.abc import Iterator, Sequence
 from contextlib import AsyncExitStack
 from datetime import UTC, datetime, timedelta
 from functools import partial
-from typing import Self
 
 import anyio
 from attrs import evolve
 
 from distinv._util.clock import monotonic_us
-from distinv._util.eventloop import Detached, close_stack
+from distinv._util.lifecycle import Lifecycle
 from distinv._util.wrong_with import refuses
 from distinv.api import query_builders
 from distinv.api.arguments import seconds_of
 from distinv.api.backend import backend_of, check_inventory
 from distinv.api.stock_copy import RECENT_ROWS, StockCopy
 from distinv.api.watching import Watch, WatchToken
-from distinv.client.backend import wrong_event_loop
 from distinv.client.client import InventoryClient
 from distinv.client.driver import LOGGER
 from distinv.client.follower_pages import FollowerPages
@@ -169,7 +167,7 @@ def _check_location(copy: StockCopy, name: str) -> None:
 
 
 @refuses("with", "use `async with`, or distinv.sync.LiveStock in blocking code")
-class LiveStock(LiveReads):
+class LiveStock(LiveReads, Lifecycle):
     """An in-memory copy of a cluster's items and levels that keeps itself up to date.
 
     Use it as an async context manager while the client is open::
@@ -178,7 +176,7 @@ class LiveStock(LiveReads):
             await stock.wait()
             print(stock.available("MUG"))  # Does not contact a server.
 
-    Where `async with` is impractical, as in a pytest-asyncio fixture, use `open` and `aclose`.
+    Where `async with` is impractical, as in a notebook, use `open` and `aclose`.
 
     Entering the context does not wait for the servers, and reads raise `Unavailable` until the
     stock has been loaded. During an outage, reads return the last known stock.
@@ -208,9 +206,7 @@ class LiveStock(LiveReads):
         self._current = False
         self._leader: int | None = None
         self._changed: anyio.Event | None = None
-        self._stack = AsyncExitStack()
-        self._is_open = False
-        self._detached: Detached | None = None
+        self._failure: Exception | None = None
         self._ended = False
         self._needs_claims = False
         self._progress = 0
@@ -225,56 +221,23 @@ class LiveStock(LiveReads):
         name.
         """
 
-    async def __aenter__(self) -> Self:
+    async def _open_resources(self, stack: AsyncExitStack) -> None:
         self._backend.require_driver()
-        group = await self._stack.enter_async_context(anyio.create_task_group())
-        self._stack.callback(group.cancel_scope.cancel)
+        self._failure = None
+        self._ended = False
+        group = await stack.enter_async_context(anyio.create_task_group())
+        stack.callback(group.cancel_scope.cancel)
         group.start_soon(self._follow)
-        self._is_open = True
-        return self
 
-    async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
-        self._is_open = False
-        self._detached = None
-        await close_stack(self._stack, error)
-
-    async def open(self) -> Self:
-        """Start copying without `async with`, and return this object.
-
-        The copy is updated until a task in this event loop awaits `aclose`, or the loop ends.
-
-        Raises:
-            ConfigError: The client is not open, or this object is already open.
-        """
-        if self._is_open or self._detached is not None:
-            raise ConfigError("this LiveStock is already open")
-        self._detached = Detached(self)
-        try:
-            await self._detached.open()
-        except BaseException:
-            self._detached = None
-            raise
-        return self
-
-    async def aclose(self) -> None:
-        """Stop updating a copy that was opened with `open`. Closing it again has no effect.
-
-        Raises:
-            ConfigError: It was opened by `async with`, which closes it automatically.
-        """
-        if not self._is_open:
-            return
-        if self._detached is None:
-            raise ConfigError(
-                "aclose() can only close a LiveStock that was opened with open(); exit the `async "
-                "with` block instead"
-            )
-        if not self._backend.is_in_own_loop():
-            raise wrong_event_loop()
-        await self._detached.aclose()
+    def _on_early_end(self, failure: Exception | None) -> None:
+        self._failure = failure
+        self._ended = True
+        self._wake()
 
     @property
     def copy(self) -> StockCopy:
+        if self._failure is not None:
+            raise self._failure
         if self._error is not None:
             raise type(self._error)(str(self._error))
         if self._copy is None:
@@ -363,7 +326,9 @@ class LiveStock(LiveReads):
         deadline = anyio.current_time() + seconds
         while self._error is None and (self._copy is None or self._copy.position < position):
             if self._ended:
-                raise ConfigError("the client of this LiveStock is closed or has failed")
+                raise self._failure or ConfigError(
+                    "the client of this LiveStock is closed or has failed"
+                )
             progress = self._progress
             with anyio.CancelScope(deadline=deadline) as waiting:
                 await self._next_change()

@@ -21,6 +21,7 @@ import anyio
 from anyio.abc import TaskGroup
 
 from distinv._util.eventloop import steady_loop, threadsafe_scheduler
+from distinv._util.lifecycle import in_this_task
 from distinv._util.threads import (
     Signal,
     native_ident,
@@ -240,7 +241,7 @@ class LoopThread:
 
         # The resource exits before the task group. This fails the pending calls, for which the
         # group would otherwise keep waiting.
-        async with anyio.create_task_group() as group, self._resource:
+        async with anyio.create_task_group() as group, in_this_task(self._resource):
             self._wake = partial(threadsafe_scheduler(), start_jobs)
             start_jobs()
             await stopped.wait()

@@ -19,15 +19,14 @@ from collections.abc import (
 )
 from contextlib import AsyncExitStack, asynccontextmanager, closing
 from datetime import timedelta
-from types import TracebackType
-from typing import Any, Self, TypeVar
+from typing import Any, TypeVar
 
 import anyio
 from anyio.abc import TaskGroup
 from attrs import evolve
 from msgspec.structs import replace
 
-from distinv._util.eventloop import Detached, close_stack
+from distinv._util.lifecycle import Lifecycle
 from distinv._util.wrong_with import refuses
 from distinv.api.arguments import Timeout, rows_of, text
 from distinv.api.backend import Backend, Export, ServerProtocols, backend_of
@@ -79,7 +78,7 @@ T = TypeVar("T")
 
 
 @refuses("with", "use `async with`, or distinv.sync.PartitionedClient in blocking code")
-class PartitionedClient(AsyncInventory):
+class PartitionedClient(AsyncInventory, Lifecycle):
     """Client for an inventory that is partitioned by SKU across several clusters.
 
     Use it as an async context manager; it can be entered only once. It has the same inventory
@@ -118,44 +117,16 @@ class PartitionedClient(AsyncInventory):
             for each in partitions
         )
         self._backend = PartitionedBackend([backend_of(each) for each in self._clients])
-        self._detached: Detached | None = None
-        self._stack = AsyncExitStack()
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {list(self._clients)}>"
 
-    async def __aenter__(self) -> Self:
-        """Open the client of each partition, without waiting for any server. Raises ConfigError."""
-        async with AsyncExitStack() as stack:
-            for client in self._clients:
-                await stack.enter_async_context(client)
-            group = self._backend.group = await stack.enter_async_context(anyio.create_task_group())
-            stack.callback(group.cancel_scope.cancel)
-            self._stack = stack.pop_all()
-        return self
-
-    async def __aexit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        traceback: TracebackType | None,
-    ) -> None:
-        await close_stack(self._stack, error)
-
-    async def open(self) -> Self:
-        """Open the client without `async with`, like `InventoryClient.open`."""
-        detached = Detached(self)
-        await detached.open()
-        self._detached = detached
-        return self
-
-    async def aclose(self) -> None:
-        """Close a client that was opened with `open`, like `InventoryClient.aclose`."""
-        first = backend_of(self._clients[0])
-        if self._detached is not None and not first.is_closed and first.is_in_own_loop():
-            await self._detached.aclose()
-        else:
-            await self._clients[0].aclose()  # This is a no-op or raises the appropriate error.
+    async def _open_resources(self, stack: AsyncExitStack) -> None:
+        """Open the client of each partition, without waiting for any server."""
+        for client in self._clients:
+            await stack.enter_async_context(client)
+        group = self._backend.group = await stack.enter_async_context(anyio.create_task_group())
+        stack.callback(group.cancel_scope.cancel)
 
     # --- partitions ---------------------------------------------------------------------------
 

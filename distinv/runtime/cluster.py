@@ -16,7 +16,6 @@ from collections.abc import Iterable
 from contextlib import AsyncExitStack
 from datetime import timedelta
 from pathlib import Path
-from types import TracebackType
 from typing import NoReturn
 
 import anyio
@@ -24,6 +23,7 @@ import anyio
 from distinv._util.deprecation import renamed_members
 from distinv._util.entropy import randomness
 from distinv._util.eventloop import require_running_clock
+from distinv._util.lifecycle import Lifecycle
 from distinv._util.paths import expand_home, real_path
 from distinv._util.settings import (
     check_type,
@@ -65,12 +65,17 @@ from distinv.wire.messages import JOIN_ONLY, StatusReply
 
 @refuses("with", "use `async with` in a coroutine, or run the server with `distinv serve`")
 @renamed_members(transfer="transfer_leadership")
-class Cluster:
+class Cluster(Lifecycle):
     """One server of the cluster `name`, running in this process.
 
-    Use it as an async context manager. Entering the context starts the server. Exiting transfers
-    leadership if necessary and stops the server. A stopped server keeps its vote, so it still
-    counts toward the size of the quorum; call `leave` to remove it permanently.
+    Use `async with`, or `open` and `aclose`. Opening starts the server. Closing transfers
+    leadership if necessary, stops the server, and raises its failure unless `ready` or `serve` has.
+    A stopped server keeps its vote, so it still counts toward the size of the quorum; call `leave`
+    to remove it permanently.
+
+    Opening raises `StorageError` if the data directory is locked, is damaged or belongs to another
+    cluster, and `IdentityInUse` if it is a copy of a running server's. It raises `ConfigError` if
+    the address cannot be bound, and `PluginError` if a plugin fails to start.
     """
 
     def __init__(
@@ -193,7 +198,6 @@ class Cluster:
             random=randomness(seed),
             log=None if log is None else registry.log(log, self._name),
         )
-        self._stack = AsyncExitStack()
         self._driver: Driver | None = None
         self._failure_raised = False
         self._stopping = False
@@ -203,43 +207,24 @@ class Cluster:
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {self._name!r} server_name={self._server_name!r}>"
 
-    async def __aenter__(self) -> Cluster:
-        """Open the data directory and the sockets, and start the server.
-
-        Raises:
-            StorageError: The data directory is locked, is damaged or belongs to another cluster.
-            IdentityInUse: The data directory is a copy, and the original server is running.
-            ConfigError: The address cannot be bound, the discovery cannot work with the transport,
-                or this object was already entered.
-            PluginError: A plugin failed to start.
-        """
+    async def _open_resources(self, stack: AsyncExitStack) -> None:
+        """Open the data directory and the sockets, and start the server."""
         if self._driver is not None:
             raise ConfigError("a Cluster can be entered only once; create a new instance")
         require_running_clock()
-        async with AsyncExitStack() as stack:
-            self._driver = Driver(await open_server(self._plan, stack))
-            group = await stack.enter_async_context(anyio.create_task_group())
-            group.start_soon(self._driver.run)
-            self._stack = stack.pop_all()
-        return self
+        self._driver = Driver(await open_server(self._plan, stack))
+        group = await stack.enter_async_context(anyio.create_task_group())
+        group.start_soon(self._driver.run)
+        stack.push_async_callback(self._stop_shielded)
 
-    async def __aexit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        traceback: TracebackType | None,
-    ) -> None:
-        """Stop the server as `stop` does, and raise its failure if that has not been raised yet.
+    async def _stop_shielded(self) -> None:
+        with anyio.CancelScope(shield=True):
+            await self.stop()
 
-        An exception from the body propagates unchanged and is not wrapped in an exception group.
-        """
-        try:
-            with anyio.CancelScope(shield=True):
-                await self.stop()
-        finally:
-            await self._stack.aclose()
-        if error is None and not self._failure_raised:
-            self._raise_failure()
+    def _unraised_failure(self) -> Exception | None:
+        if self._driver is None or self._failure_raised:
+            return None
+        return self._driver.failure
 
     async def ready(self) -> None:
         """Wait until the cluster has a leader.

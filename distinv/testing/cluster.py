@@ -14,8 +14,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AsyncExitStack, contextmanager
 from pathlib import Path
-from types import TracebackType
-from typing import Any, Self
+from typing import Any
 
 import anyio
 from anyio.abc import TaskGroup, TaskStatus
@@ -26,6 +25,7 @@ from distinv import config as presets
 from distinv import sync
 from distinv._util.eventloop import require_running_clock, steady_loop
 from distinv._util.hosts import format_address
+from distinv._util.lifecycle import Lifecycle
 from distinv._util.wrong_with import refuses
 from distinv.client.client import InventoryClient
 from distinv.config import Config, FaultSettings
@@ -216,10 +216,10 @@ class MemoryServer:
 
 
 @refuses("with", "use `async with` in a coroutine")
-class MemoryCluster:
+class MemoryCluster(Lifecycle):
     """A cluster whose servers and clients all run in the current event loop.
 
-    Use it as an async context manager. Entering it starts all servers and waits until they are
+    Use `async with`, or `open` and `aclose`. Opening starts all servers and waits until they are
     ready. The methods then crash, restart and partition the servers.
     """
 
@@ -257,40 +257,21 @@ class MemoryCluster:
             MemoryServer(f"server-{number}", address, self._make)
             for number, address in enumerate(addresses)
         )
-        self._stack = AsyncExitStack()
         self._group: TaskGroup | None = None
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {self.name!r} {list(self.servers)}>"
 
-    async def __aenter__(self) -> Self:
-        async with AsyncExitStack() as stack:
-            stack.enter_context(loop_time())
-            self._group = await stack.enter_async_context(anyio.create_task_group())
-            self._stack = stack.pop_all()
-        try:
-            await self.start(*self.servers)
-        except BaseException:
-            await self._close()
-            raise
-        return self
+    async def _open_resources(self, stack: AsyncExitStack) -> None:
+        stack.enter_context(loop_time())
+        self._group = await stack.enter_async_context(anyio.create_task_group())
+        stack.push_async_callback(self._end_servers)
+        await self.start(*self.servers)
 
-    async def __aexit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        traceback: TracebackType | None,
-    ) -> None:
-        """Stop all servers. An exception from the body propagates without an exception group."""
-        await self._close()
-
-    async def _close(self) -> None:
-        try:
-            with anyio.CancelScope(shield=True):
-                for server in self.servers:
-                    await server.end(orderly=False)
-        finally:
-            await self._stack.aclose()
+    async def _end_servers(self) -> None:
+        with anyio.CancelScope(shield=True):
+            for server in self.servers:
+                await server.end(orderly=False)
 
     # --- clients ------------------------------------------------------------------------------
 

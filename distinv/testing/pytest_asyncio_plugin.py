@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncIterator
 from importlib import import_module
 
@@ -11,30 +10,13 @@ import pytest
 from distinv.testing.cluster import CutNetwork, MemoryCluster
 
 
-async def _hold_cluster(distinv_network: CutNetwork) -> AsyncIterator[MemoryCluster]:
-    """Run a `MemoryCluster` in a dedicated task.
-
-    pytest-asyncio sets up and tears down a fixture in different tasks, but a `MemoryCluster` must
-    be exited by the task that entered it.
-    """
-    opened: asyncio.Future[MemoryCluster] = asyncio.get_running_loop().create_future()
-    finished = asyncio.Event()
-
-    async def hold() -> None:
-        async with MemoryCluster(network=distinv_network) as cluster:
-            opened.set_result(cluster)
-            await finished.wait()
-
-    holding = asyncio.create_task(hold())
-    await asyncio.wait((holding, opened), return_when=asyncio.FIRST_COMPLETED)
-    if holding.done():
-        await holding  # Raise the startup error.
-    yield opened.result()
-    finished.set()
-    await holding
+async def _cluster(distinv_network: CutNetwork) -> AsyncIterator[MemoryCluster]:
+    """Provide the cluster for tests that pytest-asyncio runs."""
+    async with MemoryCluster(network=distinv_network) as cluster:
+        yield cluster
 
 
-distinv_cluster_of_asyncio = import_module("pytest_asyncio").fixture(_hold_cluster)
+distinv_cluster_of_asyncio = import_module("pytest_asyncio").fixture(_cluster)
 
 
 @pytest.fixture

@@ -6,12 +6,12 @@ import os
 from collections.abc import Callable
 from contextlib import AsyncExitStack
 from datetime import datetime
-from typing import Self, TypeVar
+from typing import TypeVar
 from uuid import UUID
 
 import anyio
 
-from distinv._util.eventloop import Detached, close_stack
+from distinv._util.lifecycle import Lifecycle
 from distinv._util.settings import checked_flag
 from distinv._util.wrong_with import refuses
 from distinv.api.backend import backend_of
@@ -32,7 +32,7 @@ T = TypeVar("T")
 
 
 @refuses("with", "use `async with`, or distinv.sync.Till in blocking code")
-class Till:
+class Till(Lifecycle):
     """Record sales on this machine's disk, and book them when possible. See "Tills" in the manual.
 
     Use `async with`, or `open` and `aclose`, while the client is open. Opening does not wait for
@@ -69,55 +69,21 @@ class Till:
         self._settings = Settings.checked(backend_of(inventory), name, journal, location, clock)
         self._background = checked_flag("background", background)
         self._register: Register | None = None
-        self._stack = AsyncExitStack()
-        self._detached: Detached | None = None
 
-    async def __aenter__(self) -> Self:
-        async with AsyncExitStack() as stack:
+    async def _open_resources(self, stack: AsyncExitStack) -> None:
+        def open_register() -> Register:
+            register = Register(self._settings)
+            stack.callback(register.file.close)  # This task may be cancelled meanwhile.
+            return register
 
-            def open_register() -> Register:
-                register = Register(self._settings)
-                stack.callback(register.file.close)  # This task may be cancelled meanwhile.
-                return register
-
-            self._register = await self._settings.backend.run_blocking(open_register)
-            self._booking = anyio.Lock()
-            self._wakeup = anyio.Event()
-            if self._background:
-                group = await stack.enter_async_context(anyio.create_task_group())
-                stack.callback(group.cancel_scope.cancel)
-                stack.push_async_callback(self._book_last_receipts)
-                group.start_soon(self._keep_booking)
-            self._stack = stack.pop_all()
-        return self
-
-    async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
-        await close_stack(self._stack, error)
-
-    async def open(self) -> Self:
-        """Open the till without `async with`, until any task of this event loop awaits `aclose`."""
-        if self._register is not None and self._register.file.is_open:
-            raise ConfigError("this Till is already open")
-        detached = Detached(self)
-        await detached.open()
-        self._detached = detached
-        return self
-
-    async def aclose(self) -> None:
-        """Close a till that was opened with `open`. Closing it again has no effect.
-
-        Raises:
-            ConfigError: The till was opened by `async with`, which closes it automatically.
-        """
-        if self._register is None or not self._register.file.is_open:
-            return
-        if self._detached is None:
-            raise ConfigError(
-                "aclose() can only close a Till that was opened with open(); exit the `async with` "
-                "block instead"
-            )
-        await self._detached.aclose()
-        self._detached = None
+        self._register = await self._settings.backend.run_blocking(open_register)
+        self._booking = anyio.Lock()
+        self._wakeup = anyio.Event()
+        if self._background:
+            group = await stack.enter_async_context(anyio.create_task_group())
+            stack.callback(group.cancel_scope.cancel)
+            stack.push_async_callback(self._book_last_receipts)
+            group.start_soon(self._keep_booking)
 
     async def sell(
         self, number: ReceiptNumber, lines: Lines, *, occurred_at: datetime | None = None

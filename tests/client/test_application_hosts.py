@@ -201,8 +201,6 @@ async def test_open_and_aclose_work_from_different_tasks() -> None:
             await inventory.open()
         async with shop.client() as other:
             assert (await other.get_item("MUG")).sku == "MUG"
-            with pytest.raises(ConfigError, match="async with"):
-                await other.aclose()
 
 
 def test_manually_opened_client_is_closed_when_its_loop_ends(anyio_backend: str) -> None:

@@ -56,5 +56,3 @@ async def test_open_and_aclose_work_from_different_tasks() -> None:
         assert await stock(shop) == SOLD
         with pytest.raises(ConfigError, match="closed"):
             await till.level(A)
-        with pytest.raises(ConfigError, match="async with"):
-            await shop.aclose()

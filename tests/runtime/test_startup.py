@@ -99,7 +99,8 @@ async def test_server_with_key_or_insecure_listens_on_all_interfaces(
 ) -> None:
     config = config_of_its_own()
     config = evolve(config, network=evolve(config.network, port=free_port()))
-    async with on_loopback(tmp_path, config=config, **settings) as server:
+    servers = [f"127.0.0.1:{config.network.port}"]  # Beacons would leave this machine.
+    async with on_loopback(tmp_path, config=config, servers=servers, **settings) as server:
         assert server.address[0] == "0.0.0.0"
 
 

@@ -27,7 +27,7 @@ async def test_one_task_opens_and_another_closes():
         assert not stock.is_current
 
 
-async def test_failed_open_can_be_repeated_and_aclose_does_not_end_a_block():
+async def test_failed_open_can_be_repeated_and_a_closed_live_stock_reopened():
     async with MemoryCluster(1) as cluster:
         client = cluster.client()
         stock = LiveStock(client)
@@ -37,5 +37,4 @@ async def test_failed_open_can_be_repeated_and_aclose_does_not_end_a_block():
             assert await stock.open() is stock
             await stock.aclose()
             async with stock:
-                with pytest.raises(ConfigError, match="opened with open"):
-                    await stock.aclose()
+                await stock.catch_up()
