@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 
+from distinv._util.plugin_results import required_result
 from distinv.config import Timing
 from distinv.core.events import Effect, LogMessage, Send
 from distinv.core.late_nominations import LateNominations
@@ -93,22 +94,24 @@ class ElectionAdapter:
             # Lift the rate limit: nominations made while the leader was reachable had no effect.
             self._next_nomination = now
         self.lateness.on_suspect(leader, now)
-        self._call(lambda: self.election.on_suspect(leader, now), now)
+        self._call("on_suspect", lambda: self.election.on_suspect(leader, now), now)
 
     def on_message(self, source: NodeId, message: ElectionMessage, now: int) -> None:
         if message.label == self.label and source in self.members:
-            self._call(lambda: self.election.on_message(source, message.body, now), now)
+            self._call(
+                "on_message", lambda: self.election.on_message(source, message.body, now), now
+            )
 
     def on_leader(
         self, leader: NodeId, ballot: Ballot, now: int, *, by_own_watchdog: bool = False
     ) -> None:
         if warning := self.lateness.on_leader(ballot, now, by_own_watchdog=by_own_watchdog):
             self._out.append(LogMessage("warning", warning))
-        self._call(lambda: self.election.on_leader(leader, ballot, now), now)
+        self._call("on_leader", lambda: self.election.on_leader(leader, ballot, now), now)
 
     def on_members(self, voters: Sequence[NodeId], now: int) -> None:
         self.members = tuple(voters)
-        self._call(lambda: self.election.on_members(self.members, now), now)
+        self._call("on_members", lambda: self.election.on_members(self.members, now), now)
 
     def on_deadline(self, now: int) -> None:
         self._log_deadline_error(now)
@@ -119,13 +122,14 @@ class ElectionAdapter:
             return
         if due is not None and due <= now:
             self._not_before = now + self._gap_us // _CALLS_PER_GAP
-            self._call(lambda: self.election.on_deadline(now), now)
+            self._call("on_deadline", lambda: self.election.on_deadline(now), now)
 
-    def _call(self, call: Callable[[], Iterable[ElectionAction]], now: int) -> None:
+    def _call(self, method: str, call: Callable[[], Iterable[ElectionAction]], now: int) -> None:
         self._log_deadline_error(now)
         self.was_called = True
         try:
-            for count, action in enumerate(call()):
+            actions = required_result("election", method, call())
+            for count, action in enumerate(actions):
                 if count >= _ACTIONS_MAX:
                     raise ValueError(
                         f"more than {_ACTIONS_MAX} actions in one call; dropping the rest"

@@ -13,6 +13,7 @@ from typing import Any
 import anyio
 
 from distinv._util.exception_reports import report_if_unexpected
+from distinv._util.plugin_results import required_result
 from distinv.config import SECOND, Config
 from distinv.discovery.api import Discovery, Refreshing
 from distinv.transport.api import Address, Datagram
@@ -41,7 +42,8 @@ class GuardedDiscovery:
         """Return the plugin's current targets, or the last known ones if the plugin fails."""
         self._targets_requested.set()
         try:
-            self._targets = tuple([_checked(target) for target in self._discovery.targets()])
+            targets = required_result("discovery", "targets", self._discovery.targets())
+            self._targets = tuple([_checked(target) for target in targets])
             self.failures.pop("targets", None)
         except Exception as error:  # A plugin can raise anything.
             self._failed("targets", error)

@@ -2,6 +2,9 @@
 
 Some mistakes show only when a method is called. A plugin that may have one gets a proxy, which
 raises `PluginError` at that call. All other plugins are used directly, and pay nothing.
+
+A shared log has many callers, so a proxy also checks its results for None. For the other kinds, the
+caller does that.
 """
 
 from __future__ import annotations
@@ -11,11 +14,10 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import partial
 from importlib import import_module
-from typing import Any, NoReturn
+from typing import Any
 
 from distinv._util.blame import blaming
-from distinv._util.exception_reports import report_exception
-from distinv.errors import PluginError
+from distinv._util.plugin_results import RESULTS, refuse_call, required_result
 
 # `Refreshing` is omitted, because a discovery for 0.1 may have an unrelated method `refresh`.
 _INTERFACES = {
@@ -74,7 +76,7 @@ def _factory_model(kind: str) -> Any:
 
 def _problems(kind: str, plugin: object) -> Iterator[str]:
     if plugin is None:
-        yield "the factory returned None"
+        yield f"the factory returned None, but must return the plugin: My{kind.title()}(context)"
         return
     _module, required, *optional = _INTERFACES[kind]
     for protocol in (required, *optional):
@@ -84,7 +86,11 @@ def _problems(kind: str, plugin: object) -> Iterator[str]:
             member = getattr(plugin, name, None)
             if member is None and protocol != required:
                 continue
-            if problem := _mismatch(member, model):
+            is_property = isinstance(getattr(type(plugin), name, None), property)
+            is_none = member is None and hasattr(plugin, name)
+            if is_none and is_property and name in RESULTS.get(kind, ()):
+                yield f"{name} returned None, but must return {RESULTS[kind][name]}"
+            elif problem := _mismatch(member, model):
                 yield f"{name} {problem}"
 
 
@@ -125,7 +131,9 @@ def _with_call_checks(kind: str, name: str, plugin: object) -> object:
         subject = f"the {kind} {name} is invalid: {method}"
         if method in _OPTIONAL_METHODS and (problem := _mismatch(member, model)):
             message = f"{subject} {problem}. This method is required {_OPTIONAL_METHODS[method]}"
-            replacements[method] = partial(_refuse, message)
+            replacements[method] = partial(refuse_call, message)
+        elif kind == "log" and method in RESULTS[kind]:
+            replacements[method] = partial(_await_log_result, subject, plugin, method)
         elif inspect.iscoroutinefunction(model) and not inspect.iscoroutinefunction(member):
             replacements[method] = partial(_await_result, subject, plugin, method)
     return _Proxy(plugin, replacements) if replacements else plugin
@@ -134,14 +142,13 @@ def _with_call_checks(kind: str, name: str, plugin: object) -> object:
 async def _await_result(subject: str, plugin: object, method: str, *arguments: object) -> object:
     result = getattr(plugin, method)(*arguments)
     if not inspect.isawaitable(result):
-        _refuse(f"{subject} must be async. Define it with `async def`, or return an awaitable")
+        refuse_call(f"{subject} must be async. Define it with `async def`, or return an awaitable")
     return await result
 
 
-def _refuse(message: str, *_arguments: object) -> NoReturn:
-    error = PluginError(message)
-    report_exception(error)  # A trial would otherwise take one of distinv's errors for a fault.
-    raise error
+async def _await_log_result(subject: str, log: object, method: str, *arguments: object) -> object:
+    result = await _await_result(subject, log, method, *arguments)
+    return required_result("log", method, result)
 
 
 class _Proxy:

@@ -377,6 +377,9 @@ def _call_hook(
         raise PluginError(f"{hook} of {origin} is a hook wrapper, which is not supported")
     try:
         answer: Any = implementation.function()
+        if answer is None:
+            example = f'{{"my-{kind}": My{kind.title()}}}'
+            raise TypeError(f"the hook returned None, but must return a dict, such as {example}")
         pairs = list(answer.items() if isinstance(answer, Mapping) else answer)
     except (Exception, SystemExit) as error:
         if kind == "observer":  # Observers are in use without being selected.

@@ -17,10 +17,11 @@ import anyio.to_thread
 from attrs import define, field, frozen
 
 from distinv._util.blame import blaming
+from distinv._util.plugin_results import required_result
 from distinv.config import Config
 from distinv.discovery.api import DiscoveryFactory
 from distinv.election.api import ElectionFactory
-from distinv.entry import EntryKind, decode_voters
+from distinv.entry import Entry, EntryKind, decode_voters
 from distinv.errors import ConfigError, CorruptLog, StorageError
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.snapshot import Snapshot
@@ -138,6 +139,9 @@ class Resources:
     """Set if the data directory must stay as it is. `storage` and `machine` are then stand-ins."""
     affiliation: Affiliation = field(factory=Affiliation)
 
+    def read_log(self, first: int, last: int, max_bytes: int) -> list[Entry]:
+        return required_result("storage", "read", self.storage.read(first, last, max_bytes))
+
     def mark_applied(self) -> None:
         """Record how far the engine has applied the log. Raises StorageError."""
         if self.applied is not None and self.engine is not None:
@@ -236,6 +240,7 @@ async def _open_on(plan: Plan, storage: Storage) -> Resources:
         await anyio.to_thread.run_sync(old_data.finish, plan.data_dir, _plugin_files(plan, storage))
         plan.observer_group.log("finished archiving the previous data")
     recovered = storage.recover() if inline else await anyio.to_thread.run_sync(storage.recover)
+    recovered = required_result("storage", "recover", recovered)
     # Check again, because a recovery may have started before we took the lock.
     check_not_interrupted(plan.data_dir)
     _check_directory(plan, recovered)

@@ -93,7 +93,7 @@ class RuntimeContext:
             machine=resources.machine,
             check_command=decode_command_untrusted,
             stores=resources.snapshots,
-            read_log=resources.storage.read,
+            read_log=resources.read_log,
             scrub_log=resources.storage.scrub if isinstance(resources.storage, Journal) else None,
         )
         self._files = MembershipFiles(plan, resources, context.endpoint.self_id)

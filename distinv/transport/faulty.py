@@ -39,6 +39,7 @@ import anyio.lowlevel
 from attrs import define, evolve, frozen
 
 from distinv._util.deprecation import deprecated_aliases
+from distinv._util.plugin_results import required_result
 from distinv._util.settings import checked_path
 from distinv.config import SECOND, FaultSettings, Limits
 from distinv.errors import ConfigError
@@ -229,7 +230,8 @@ class FaultyGroup:
 
     async def receive(self) -> list[Datagram]:
         while True:
-            received = self._transport.judge_heard(await self._inner.receive())
+            batch = required_result("group listener", "receive", await self._inner.receive())
+            received = self._transport.judge_heard(batch)
             if received:
                 return received
 
@@ -294,7 +296,7 @@ class FaultyTransport:
         while True:
             batch: list[Datagram] = []
             with anyio.CancelScope(deadline=self._release()) as self._waiting:
-                batch = await self._inner.receive()
+                batch = required_result("transport", "receive", await self._inner.receive())
             self._waiting = None
             self._steer()
             received = [datagram for datagram in batch if not self._blocks_from(datagram[1])]
@@ -307,7 +309,8 @@ class FaultyTransport:
         if not isinstance(self._inner, GroupTransport):
             raise ConfigError("the transport wrapped by `faulty` does not support multicast groups")
         self._groups[group] = None
-        return FaultyGroup(self._inner.join_group(group), self)
+        listener = required_result("transport", "join_group", self._inner.join_group(group))
+        return FaultyGroup(listener, self)
 
     def judge_heard(self, datagrams: list[Datagram]) -> list[Datagram]:
         """Randomly drop or duplicate received multicast datagrams, and drop blocked ones."""

@@ -10,14 +10,17 @@ from __future__ import annotations
 import logging
 from collections.abc import AsyncIterator, Iterable
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from functools import partial
 
 import anyio
 from anyio.abc import TaskGroup
 from attrs import evolve
 
 from distinv._util.blame import blaming
-from distinv._util.eventloop import Detached, close_shielded
+from distinv._util.eventloop import close_shielded
 from distinv._util.exception_reports import report_if_unexpected, reporting_unexpected
+from distinv._util.lifecycle import Detached
+from distinv._util.plugin_results import required_result
 from distinv.transport.api import (
     Address,
     Datagram,
@@ -105,6 +108,16 @@ class _Host:
                 raise
 
 
+class _HostedGroup:
+    """A plugin's membership in a multicast group, with checked results."""
+
+    def __init__(self, plugin: GroupTransport, group: Address) -> None:
+        self._listener = required_result("transport", "join_group", plugin.join_group(group))
+
+    async def receive(self) -> list[Datagram]:
+        return required_result("group listener", "receive", await self._listener.receive())
+
+
 class _HostedTransport:
     """A transport whose `receive` raises the exception of a failed background task."""
 
@@ -115,7 +128,7 @@ class _HostedTransport:
         self.resolves_names = bool(getattr(plugin, "resolves_names", False))
         self.is_reliable = reliability_of(plugin)
         if isinstance(plugin, GroupTransport):
-            self.join_group = plugin.join_group
+            self.join_group = partial(_HostedGroup, plugin)
 
     @property
     def address(self) -> Address:
@@ -134,7 +147,7 @@ class _HostedTransport:
 
     async def receive(self) -> list[Datagram]:
         try:
-            return await self._plugin.receive()
+            return required_result("transport", "receive", await self._plugin.receive())
         except anyio.ClosedResourceError:
             if self._host.failure is None:
                 raise

@@ -36,6 +36,7 @@ from random import Random
 from zlib import crc32
 
 from distinv._util.field_types import NUMBER_MAX
+from distinv._util.plugin_results import required_result
 from distinv._util.throttle import Throttle
 from distinv.core import events
 from distinv.entry import Ballot, NodeId
@@ -159,7 +160,9 @@ class Multicaster:
     def _report_down(self, now: int) -> None:
         strategy = self._watching_strategy
         if strategy is not None:
-            self._call_strategy(lambda: strategy.on_peers_down(self._down, now), now)
+            self._call_strategy(
+                "on_peers_down", lambda: strategy.on_peers_down(self._down, now), now
+            )
 
     def _serves(self, peer: NodeId) -> bool:
         return self._reported.get(peer, "") in self._same and peer not in self._down
@@ -185,7 +188,9 @@ class Multicaster:
             self._missed.on_sent(audience, message)
             if self._ack_strategy is not None:
                 self._stability.on_sent(message)
-            self._call_strategy(lambda: strategy.on_send(tuple(audience), body, now), now)
+            self._call_strategy(
+                "on_send", lambda: strategy.on_send(tuple(audience), body, now), now
+            )
 
     def receive(self, incoming: Incoming, message: MulticastBody, now: int) -> None:
         """Handle a peer's multicast message. It arrived over the link if `incoming.fresh` is true,
@@ -195,7 +200,9 @@ class Multicaster:
         if message.instance != self._instance and (message.instance or self._switches):
             return
         if strategy is not None:
-            self._call_strategy(lambda: strategy.on_message(incoming.peer, body, now), now)
+            self._call_strategy(
+                "on_message", lambda: strategy.on_message(incoming.peer, body, now), now
+            )
         elif incoming.fresh and not self.failed_in_turn:
             self._deliver_body(incoming.peer, body, now)
 
@@ -231,7 +238,9 @@ class Multicaster:
     def _on_ack(self, peer: NodeId, ack: AppendAck, now: int) -> None:
         ack_strategy = self._ack_strategy
         if ack_strategy is not None and (count := self._stability.on_ack(ack)):
-            self._call_strategy(lambda: ack_strategy.on_acknowledged(peer, count, now), now)
+            self._call_strategy(
+                "on_acknowledged", lambda: ack_strategy.on_acknowledged(peer, count, now), now
+            )
 
     def on_peer_lost(self, peer: NodeId, now: int) -> None:
         self._reported.pop(peer, None)  # The peer may have restarted with another strategy.
@@ -241,7 +250,7 @@ class Multicaster:
     def _report_lost(self, peer: NodeId, now: int) -> None:
         strategy = self.strategy
         if strategy is not None:
-            self._call_strategy(lambda: strategy.on_peer_lost(peer, now), now)
+            self._call_strategy("on_peer_lost", lambda: strategy.on_peer_lost(peer, now), now)
 
     def deadline(self) -> int | None:
         """Return the time at which to call `on_deadline`.
@@ -270,13 +279,16 @@ class Multicaster:
             due = strategy.deadline()
             return () if due is None or due > now else strategy.on_deadline(now)
 
-        self._call_strategy(call, now)
+        self._call_strategy("on_deadline", call, now)
 
     # --- actions of the strategy ---------------------------------------------------------------
 
-    def _call_strategy(self, call: Callable[[], Iterable[MulticastAction]], now: int) -> None:
+    def _call_strategy(
+        self, method: str, call: Callable[[], Iterable[MulticastAction]], now: int
+    ) -> None:
         try:
-            actions = [self._checked(action) for action in islice(call(), _ACTIONS_MAX)]
+            returned = required_result("multicast", method, call())
+            actions = [self._checked(action) for action in islice(returned, _ACTIONS_MAX)]
         except Exception as error:  # A plugin can raise anything.
             self._disable_strategy(error, now)
         else:

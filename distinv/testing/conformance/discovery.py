@@ -12,6 +12,7 @@ import anyio
 from attrs import define, field
 
 from distinv._util.eventloop import close_shielded
+from distinv._util.plugin_results import required_result
 from distinv.config import Network
 from distinv.discovery.api import Discovery, DiscoveryContext, DiscoveryFactory, Refreshing
 from distinv.testing.conformance.loops import ATTEMPT_S, ATTEMPTS, DEADLINE_S, LoopSuite
@@ -54,7 +55,7 @@ class _Party:
     async def fresh_targets(self) -> Sequence[Address]:
         if isinstance(self.discovery, Refreshing):
             await self.discovery.refresh()
-        return self.discovery.targets()
+        return required_result("discovery", "targets", self.discovery.targets())
 
     async def first_targets(self) -> Sequence[Address]:
         """Wait for targets, because a registry may take a while to list a new server."""

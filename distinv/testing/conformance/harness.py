@@ -53,7 +53,10 @@ class Harness(EventQueue, ABC, Generic[MachineT, ActionT]):
     def call(self, node: int, method: Callable[[MachineT], Iterable[ActionT]]) -> list[ActionT]:
         """Call one machine as a server would, and execute the actions that it returns."""
         returned = method(self.machines[NodeId(node)])
-        self.require(returned is not None, "the plugin must return actions, not None")
+        self.require(
+            returned is not None,
+            "the plugin must return actions, not None; for no action, `return []`",
+        )
         actions = list(returned)
         self.act(NodeId(node), actions)
         return actions

@@ -243,7 +243,7 @@ class MulticastHarness(Harness[Multicast, MulticastAction]):
         def arrive() -> None:
             multicast = self.machines[source]
             assert isinstance(multicast, Acknowledged)
-            self.act(source, list(multicast.on_acknowledged(peer, count, self.now)))
+            self.call(source, lambda _: multicast.on_acknowledged(peer, count, self.now))
 
         if count and self.random.random() >= self.loss:
             self.after(self.durable_us, arrive)

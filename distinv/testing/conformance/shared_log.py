@@ -11,6 +11,7 @@ from typing import ClassVar, Self
 import anyio
 import pytest
 
+from distinv._util.plugin_results import required_result
 from distinv.errors import LogUnavailable
 from distinv.sharedlog.api import VALUE_BYTES_MAX, LogContext, LogFactory, LogRecord, SharedLog
 from distinv.testing.conformance.loops import DEADLINE_S, LoopSuite
@@ -54,6 +55,14 @@ class SharedLogSuite(LoopSuite):
         return self.url
 
     # --- records ------------------------------------------------------------------------------
+
+    async def test_methods_return_their_results(self, log_url: str) -> None:
+        """No method with a result returns None, even if the log is empty."""
+        async with self._open(log_url) as (log, _):
+            required_result("log", "last_index", await log.last_index())
+            required_result("log", "names", await log.names())
+            required_result("log", "warnings", await log.warnings())
+            required_result("log", "append", await log.append(b"one"))
 
     async def test_everybody_reads_one_order_without_gaps(self, log_url: str) -> None:
         """All readers see the same records in the same order, without gaps.

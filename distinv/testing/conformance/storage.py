@@ -14,6 +14,7 @@ from typing import ClassVar, Self
 
 import pytest
 
+from distinv._util.plugin_results import required_result
 from distinv.entry import NO_BALLOT, ORIGIN, Ballot, Entry
 from distinv.errors import StorageError
 from distinv.storage.api import (
@@ -145,7 +146,7 @@ class StorageSuite(Suite):
             storage.commit([TruncateRecord(1), *records_of(new)])
             assert_reads(storage, [old[0], *new], "after a commit")
             with must_reject("reading a truncated entry"):
-                storage.read(4, 4, 100)
+                _read(storage, 4, 4, 100)
         self._assert_recovers(tmp_path, [old[0], *new])
 
     def test_one_commit_may_truncate_and_write_repeatedly(self, tmp_path: Path) -> None:
@@ -257,7 +258,7 @@ class StorageSuite(Suite):
                 storage.commit(records_of([entry]))
             storage.commit([base])
             with must_reject("reading a discarded entry"):
-                storage.read(4, 6, 100)
+                _read(storage, 4, 6, 100)
         self._assert_recovers(tmp_path, [], base)
         with self._open(tmp_path) as (storage, _):
             storage.commit(records_of(new[:2]))
@@ -303,7 +304,7 @@ class StorageSuite(Suite):
             storage.commit(records_of(entries))
             storage.commit([base_at(entries[2].position)])
             with must_reject(f"read({first}, {last})"):
-                storage.read(first, last, 100)
+                _read(storage, first, last, 100)
             assert_reads(storage, entries[3:], "after an earlier read had failed")
 
     # --- reading ------------------------------------------------------------------------------
@@ -317,12 +318,12 @@ class StorageSuite(Suite):
         entries = log_of(*(bytes([number]) * 1_000 for number in range(9)))
         with self._open(tmp_path) as (storage, _):
             storage.commit(records_of(entries))
-            assert storage.read(1, 9, 1 << 20) == entries, "expected entries 1..9"
-            assert storage.read(3, 7, 1 << 20) == entries[2:7], "expected entries 3..7"
-            assert storage.read(2, 9, 0) == entries[1:2], (
+            assert _read(storage, 1, 9, 1 << 20) == entries, "expected entries 1..9"
+            assert _read(storage, 3, 7, 1 << 20) == entries[2:7], "expected entries 3..7"
+            assert _read(storage, 2, 9, 0) == entries[1:2], (
                 "read() with max_bytes=0 must return exactly one entry"
             )
-            some = storage.read(2, 9, 3_500)
+            some = _read(storage, 2, 9, 3_500)
             assert some == entries[1 : 1 + len(some)], (
                 "read() must return consecutive entries from the start of the requested range"
             )
@@ -343,7 +344,7 @@ class StorageSuite(Suite):
         with self._open(tmp_path) as (storage, _):
             storage.commit(records_of(entries))
             with must_reject(f"read({first}, {last})"):
-                storage.read(first, last, 100)
+                _read(storage, first, last, 100)
             assert_reads(storage, entries, "after an earlier read had failed")
 
     def test_other_threads_read_while_one_commits(self, tmp_path: Path) -> None:
@@ -394,7 +395,7 @@ class StorageSuite(Suite):
             with must_reject("a commit that follows a failed commit"):
                 storage.commit([PROMISE])
             with must_reject("a read that follows a failed commit"):
-                storage.read(1, 1, 100)
+                _read(storage, 1, 1, 100)
         found = self._recover(tmp_path)
         assert found.promised == NO_BALLOT, "part of the failed commit was kept"
         assert list(found.entries) == first, "the failed commit changed the log"
@@ -415,7 +416,7 @@ class StorageSuite(Suite):
         with must_reject("commit() after close()"):
             storage.commit([PROMISE])
         with must_reject("read() after close()"):
-            storage.read(1, 1, 100)
+            _read(storage, 1, 1, 100)
 
     def test_a_directory_is_locked_while_it_is_open(self, tmp_path: Path) -> None:
         """An open directory is locked, because two servers using it would share one vote."""
@@ -560,7 +561,7 @@ class StorageSuite(Suite):
     @contextmanager
     def _open(self, directory: Path) -> Iterator[tuple[Storage, Recovered]]:
         with closing(self._new(directory)) as storage:
-            yield storage, storage.recover()
+            yield storage, required_result("storage", "recover", storage.recover())
 
     def _recover(self, directory: Path) -> Contents:
         with self._open(directory) as (_, recovered):
@@ -589,7 +590,7 @@ class StorageSuite(Suite):
             found = contents_of(storage.recover())
             before = found.base.position.index if found.base else 0
             end = before + len(found.entries)
-            if found.entries and tuple(storage.read(before + 1, end, 1 << 30)) != found.entries:
+            if found.entries and tuple(_read(storage, before + 1, end, 1 << 30)) != found.entries:
                 return found._replace(entries=())  # `recover()` and `read()` disagree.
             return found
         except StorageError:
@@ -625,3 +626,7 @@ class StorageSuite(Suite):
     def _skip_without_files(self, node: Path) -> None:
         if not files_in(node):
             pytest.skip("the storage keeps nothing on disk")
+
+
+def _read(storage: Storage, first: int, last: int, max_bytes: int) -> list[Entry]:
+    return required_result("storage", "read", storage.read(first, last, max_bytes))
