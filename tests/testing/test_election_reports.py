@@ -181,3 +181,13 @@ def test_comparison_reports_failed_runs(capsys: Capture) -> None:
 def test_invalid_comparison_is_refused(options: str, text: str, capsys: Capture) -> None:
     assert main(["simulate", *options.split()]) == 2
     assert text in capsys.readouterr().err
+
+
+@pytest.mark.slow
+def test_comparison_is_the_same_for_any_number_of_jobs(capsys: Capture) -> None:
+    command = ["simulate", "--compare", "bully,ring", "--sizes", "3", "--losses", "0.1", "--json"]
+    assert main([*command, "--jobs", "1"]) == 0
+    rows = json.loads(capsys.readouterr().out)["rows"]
+    assert [row["runs"] for row in rows] == [5, 5]
+    assert main([*command, "--jobs", "2"]) == 0
+    assert json.loads(capsys.readouterr().out)["rows"] == rows

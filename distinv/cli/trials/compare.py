@@ -14,7 +14,7 @@ from distinv.errors import ConfigError
 if TYPE_CHECKING:
     from distinv.testing.simulator.comparison import Comparison, Row
 
-_OTHER_OPTIONS = "seed schedule canary inject_bug jobs record first trace shrink faults window"
+_OTHER_OPTIONS = "seed schedule canary inject_bug record first trace shrink faults window"
 _COLUMNS = (
     "voters",
     "loss",
@@ -36,14 +36,16 @@ def run_comparison(options: argparse.Namespace) -> int:
         value = getattr(options, name)
         if value is not None and value is not False:
             raise ConfigError(f"--compare cannot be combined with --{name.replace('_', '-')}")
+    seeds = options.seeds or SEEDS
     if sys.stderr.isatty():
-        say_aside("simulating the failovers; this can take a few minutes")
+        say_aside(f"simulating {len(seeds)} failovers per row; more --seeds give steadier figures")
     comparison = compare(
         options.compare.split(","),
         SIZES if options.sizes is None else options.sizes,
         options.losses or LOSSES,
-        options.seeds or SEEDS,
+        seeds,
         options.set,
+        options.jobs,
     )
     if options.json:
         verdict = "failed" if comparison.failed else "ok"

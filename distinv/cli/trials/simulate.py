@@ -95,7 +95,7 @@ def _add_comparison(parser: argparse.ArgumentParser) -> None:
         "--compare",
         metavar="NAME,NAME",
         help="crash the leader under each of these elections, such as bully,ring, and print a "
-        "table of messages and durations; --diagram plots it, and --seeds defaults to 0:20 "
+        "table of messages and durations; --diagram plots it, and --seeds defaults to 0:5 "
         "(default: no comparison)",
     )
     group.add_argument(

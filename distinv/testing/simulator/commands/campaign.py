@@ -8,8 +8,7 @@ import json as json_module
 import os
 import time
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from concurrent.futures import ProcessPoolExecutor
+from collections.abc import Iterable, Sequence
 from contextlib import nullcontext
 from functools import partial
 from pathlib import Path
@@ -20,6 +19,7 @@ import distinv
 from distinv.errors import ConfigError
 from distinv.testing.simulator.faults.kinds import KINDS
 from distinv.testing.simulator.injected_bugs import INJECTED_BUGS
+from distinv.testing.simulator.parallel import map_in_processes
 from distinv.testing.simulator.pictures.recording import Recording
 from distinv.testing.simulator.plan import Plan, draw_plan
 from distinv.testing.simulator.schedules import SCHEDULES
@@ -239,20 +239,6 @@ def _chunks(seeds: range) -> list[range]:
     return [range(first, last) for first, last in itertools.pairwise(cuts)]
 
 
-def _results(
-    run_chunk: Callable[[range], ChunkResult], chunks: list[range], jobs: int
-) -> Iterator[ChunkResult]:
-    if jobs <= 1:
-        yield from map(run_chunk, chunks)
-        return
-    with ProcessPoolExecutor(jobs) as workers:
-        try:
-            yield from workers.map(run_chunk, chunks)
-        except BaseException:
-            workers.shutdown(wait=False, cancel_futures=True)
-            raise
-
-
 def run(
     *,
     seeds: range,
@@ -290,7 +276,7 @@ def run(
     started = time.perf_counter()
     results: list[ChunkResult] = []
     run_chunk = partial(_run_chunk, variant, settings)
-    for done in _results(run_chunk, todo, jobs or os.cpu_count() or 1):
+    for done in map_in_processes(run_chunk, todo, jobs):
         record_file.add(done)
         results.append(done)
         if not json:
