@@ -60,6 +60,10 @@ class Settings:
     """Whether the server must not be promoted automatically. `expect` is then `JOIN_ONLY`."""
     discovery_label: str = "static"
     """Name of the discovery, for the log."""
+    is_election_explicit: bool = False
+    """Whether the user passed the election, and so must be warned if a switch overrides it."""
+    is_multicast_explicit: bool = False
+    """Whether the user passed the multicast."""
 
 
 def plugin_random(random: Random) -> Random:

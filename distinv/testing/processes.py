@@ -181,8 +181,11 @@ class ServerProcesses:
         self._arguments = (
             *("--cluster", self.cluster),
             *(() if expect is None else ("--expect", str(expect or count))),
-            *("--beacon-port", str(self.beacon_port), "--election", election),
-            *("--multicast", multicast, "--backend", backend, "--log-level", log_level),
+            *("--beacon-port", str(self.beacon_port)),
+            # After a switch, a server would warn about a default that was passed explicitly.
+            *(() if election == "bully" else ("--election", election)),
+            *(() if multicast == "fanout" else ("--multicast", multicast)),
+            *("--backend", backend, "--log-level", log_level),
             *("--json", "--until-stdin-closes"),
             *arguments,
         )
@@ -357,8 +360,6 @@ class ServerProcesses:
 
     async def start_on_log(self, url: str) -> None:
         """Restart the stopped servers on a different shared log.
-
-        Call this method from the task that entered the context, outside any task group.
 
         Args:
             url: URL of the new shared log.

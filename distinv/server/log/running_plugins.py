@@ -16,6 +16,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 from random import Random
+from shlex import quote
 from typing import Any
 
 from distinv.core import events
@@ -113,7 +114,7 @@ class RunningPlugins:
     def _create(self, kind: str, name: str, random: Random) -> Any:
         """Create a registered plugin, or raise PluginError."""
         settings = self._context.settings
-        if name not in (settings.elections if kind == "election" else settings.multicasts):
+        if not self._is_registered(kind, name):
             raise PluginError(f"the cluster's {kind} {name!r:.40} is not installed")
         try:
             if kind == "election":
@@ -137,11 +138,40 @@ class RunningPlugins:
             cause = error if error.__cause__ else None
             self._context.lines.append(events.LogMessage("warning", text, cause))
             return None
+        self._log_choice(kind, name, own)
+        return plugin
+
+    def _log_choice(self, kind: str, name: str, own: str) -> None:
+        """Log the cluster's choice, as a warning if the user asked this server for another."""
         text = f"using the {kind} {name}, which was selected with `distinv switch`"
         if name != own:
             text += f"; it overrides this server's --{kind} {own}"
-        self._context.log(text)
-        return plugin
+        if name != own and self._is_explicit(kind):
+            self._context.log(f"{text} ({kind}=). {self._advice(kind, own)}", "warning")
+        else:
+            self._context.log(text)
+
+    def _is_explicit(self, kind: str) -> bool:
+        settings = self._context.settings
+        if kind == "election":
+            return settings.is_election_explicit
+        return settings.is_multicast_explicit
+
+    def _is_registered(self, kind: str, name: str) -> bool:
+        settings = self._context.settings
+        return name in (settings.elections if kind == "election" else settings.multicasts)
+
+    def _advice(self, kind: str, own: str) -> str:
+        """Return the steps that make the cluster use this server's own plugin."""
+        switch = f"distinv switch --cluster {quote(self._context.settings.cluster_name)} --{kind}"
+        if self._is_registered(kind, own):
+            steps = f"run `{switch} {own}`"
+        else:
+            steps = (
+                f"give it a NAME in a distinv_{kind}s hook, start every server with "
+                f"plugins=[module], and run `{switch} NAME`"
+            )
+        return f"To use {own}, {steps}. Otherwise, remove the option"
 
 
 def _summary(error: PluginError | str) -> str:
