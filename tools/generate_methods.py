@@ -41,7 +41,7 @@ IMPORTS = """
 from __future__ import annotations
 from collections.abc import AsyncIterator, Iterator
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
-from typing import TYPE_CHECKING, Never, cast
+from typing import TYPE_CHECKING, cast
 from distinv.api import calls
 from distinv.methods import holding
 from distinv.api import paging
@@ -50,7 +50,8 @@ from distinv.api.backend import Backend
 from distinv.api.blocking import iterate_now, run_now
 from distinv.api.cursors import cursor_of
 from distinv.methods.async_inventory import AsyncInventory
-from distinv.methods.options import call_options, query_options, too_many_arguments
+from distinv.methods.options import call_options, query_options
+from distinv.methods.advice import advise_on_lines
 """
 """Names that the methods may need besides those of their sources. Ruff removes the unused ones."""
 
@@ -298,18 +299,6 @@ def with_named_options(method: Method) -> Method:
     )
 
 
-def with_advice_on_lines(method: Method) -> Method:
-    """Let a method that takes lines answer a call such as `ship("MUG", 1)` with the right one."""
-    names = [parameter.arg for parameter in method.parameters.args]
-    if "lines" not in names or "delta" in names:  # `adjust` does take a SKU and a number.
-        return method
-    arguments = ", ".join(names).replace("lines", '{"MUG": 1}')
-    parameters = deepcopy(method.parameters)
-    parameters.vararg = ast.arg("_surplus", ast.Name("Never"))
-    check = f"if _surplus:\n    raise too_many_arguments('{method.name}({arguments})')"
-    return replace(method, parameters=parameters, setup=(check, *method.setup))
-
-
 def check_collector(collector: str, options: list[str]) -> None:
     """Raise ValueError unless a collector takes these options, which are passed by position."""
     parameters = function_named(COLLECTORS, collector).parameters.args
@@ -322,7 +311,7 @@ def check_collector(collector: str, options: list[str]) -> None:
 
 def method_text(method: Method) -> str:
     if method.option_set:
-        method = with_advice_on_lines(with_named_options(method))
+        method = with_named_options(method)
     parameters = ast.unparse(method.parameters)
     if not method.parameters.posonlyargs:
         parameters = f"self, {parameters}"
@@ -367,7 +356,8 @@ def module_text(sources: Sequence[str], start: str, methods: Iterable[Method]) -
 def inventory_module(class_name: str, methods: Iterable[Method]) -> str:
     """Return a module with the commands and queries, which work on any backend."""
     start = f"class {class_name}:\n    _backend: Backend"
-    return module_text([*COMMANDS, QUERIES, HOLD, HANDWRITTEN], start, methods)
+    text = module_text([*COMMANDS, QUERIES, HOLD, HANDWRITTEN], start, methods)
+    return f"{text}advise_on_lines({class_name})\n"
 
 
 def client_module(class_name: str, package: str, client: str) -> str:

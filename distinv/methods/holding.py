@@ -31,6 +31,7 @@ async def hold(
     locations: Sequence[str] | None = None,
     split: bool = True,
     keep: int = 0,
+    commit: bool = False,
     **options: Unpack[CommandOptions],
 ) -> AsyncIterator[Reservation]:
     """Reserve units for a `with` block, and release them if the block raises an exception.
@@ -62,6 +63,7 @@ async def hold(
         locations: Locations to choose from instead of `location`, as for `reserve`.
         split: Whether the order may be taken from several of the `locations`.
         keep: Number of available units to leave at each level.
+        commit: Whether the block commits the reservation at once, as for `reserve`.
         **options: See `CommandOptions`.
 
     Yields:
@@ -80,6 +82,7 @@ async def hold(
             locations=locations,
             split=split,
             keep=keep,
+            commit=commit,
             **options,
         )
     attempt = HoldAttempt(backend_of(inventory), reservation, options.get("idempotency_key"))

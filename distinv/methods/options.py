@@ -50,8 +50,3 @@ def query_options(read: object, min_seq: object, timeout: object) -> Any:
     if timeout is not None:
         given["timeout"] = timeout
     return given
-
-
-def too_many_arguments(example: str) -> TypeError:
-    """Return the error for a call such as `ship("MUG", 1)`, given a correct call of that method."""
-    return TypeError(f"too many positional arguments; call {example}, with any options as keywords")

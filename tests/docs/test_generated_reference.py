@@ -62,7 +62,7 @@ def test_methods_show_their_own_parameters_and_link_to_the_common_options() -> N
 
 
 def test_api_reference_shows_no_internals_or_unconverted_markup() -> None:
-    assert re.findall(r"NOTHING|_surplus|= [<_]\w+|::$|^[A-Z]\w+:\n ", API, re.MULTILINE) == []
+    assert re.findall(r"NOTHING|= [<_]\w+|::$|^[A-Z]\w+:\n ", API, re.MULTILINE) == []
 
 
 def test_docstring_is_converted_to_markdown() -> None:

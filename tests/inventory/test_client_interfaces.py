@@ -106,8 +106,7 @@ def test_every_builder_is_exposed_as_a_method(face: type) -> None:
     for name, builder in (calls.BUILDERS | query_builders.BUILDERS).items():
         method = getattr(face, name)
         options = SHARED["Commands" if name in calls.BUILDERS else "Queries"]
-        accepted = [parameter for parameter in shape(method) if parameter[0] != "_surplus"]
-        assert accepted == shape(builder)[:-1] + options
+        assert shape(method) == shape(builder)[:-1] + options
         missing = {*inspect.getdoc(builder).splitlines()} - {*inspect.getdoc(method).splitlines()}
         assert all("**options:" in line for line in missing)
 

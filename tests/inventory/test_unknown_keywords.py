@@ -76,8 +76,7 @@ async def test_every_method_rejects_an_unknown_keyword(
         required = {
             name: ARGUMENTS.get(name, 1)
             for name, each in inspect.signature(method).parameters.items()
-            if each.default is each.empty
-            and each.kind not in (each.VAR_KEYWORD, each.VAR_POSITIONAL)
+            if each.default is each.empty and each.kind is not each.VAR_KEYWORD
         }
         with pytest.raises(TypeError, match="'colour'"):
             await run(method, **required, colour="red")

@@ -14,7 +14,9 @@ from distinv import (
     InventoryStore,
     LedgerEntry,
     Level,
+    Line,
     Lines,
+    OrderStatus,
     Page,
     PartitionedClient,
     Receipt,
@@ -82,3 +84,13 @@ def builders() -> None:
     assert_type(calls.reserve({"MUG": 1}), calls.Call[Reservation])
     calls.transfer({"MUG": 1}, "main")  # type: ignore[call-arg]
     calls.shipp({"MUG": 1})  # type: ignore[attr-defined]
+
+
+def forms_of_lines(store: InventoryStore, rows: list[tuple[str, int]]) -> OrderStatus:
+    saved = [{"sku": "MUG", "quantity": 1}]
+    store.ship(rows)
+    store.ship(saved)
+    store.ship({"MUG": 1}.items())
+    store.ship([Line("MUG", 1), ("MUG", 1, "york")])
+    store.ship([("MUG", 1.5)])  # type: ignore[list-item]
+    return OrderStatus("placed", rows, shipped=saved)

@@ -192,10 +192,8 @@ def _parameters(function: Function) -> list[str]:
     found = list(map(shown, positional, defaults))
     if given.posonlyargs:
         found.insert(len(given.posonlyargs), "/")
-    if given.vararg and not given.vararg.arg.startswith("_"):
-        found.append("*" + shown(given.vararg))
-    elif given.kwonlyargs:
-        found.append("*")
+    if given.vararg or given.kwonlyargs:
+        found.append("*" + (shown(given.vararg) if given.vararg else ""))
     found += map(shown, given.kwonlyargs, given.kw_defaults)
     if given.kwarg:
         found.append("**" + shown(given.kwarg))
