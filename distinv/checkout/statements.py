@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from datetime import datetime
 from typing import Literal, TypeAlias
 from uuid import UUID
@@ -46,6 +46,13 @@ class OrderStatus(PlainData):
         if self.lines is None and self.state in ("placed", "shipped"):
             raise InvalidRequest(f"The status of a {self.state} order must have its lines.")
         flag("preorder", self.preorder)
+        # Read again, a database's cursor would be empty, and the order would seem cancelled.
+        for name in "lines", "shipped", "parcels":
+            object.__setattr__(self, name, _rereadable(getattr(self, name)))
+
+
+def _rereadable(rows: object) -> object:
+    return tuple(rows) if isinstance(rows, Iterator) else rows
 
 
 @frozen
