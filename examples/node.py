@@ -28,7 +28,7 @@ async def stop_on_signal(cluster: Cluster) -> None:
             await cluster.stop()  # A leader transfers its leadership first.
 
 
-async def main(data_dir: str, expect: int, election: str) -> None:
+async def main(data_dir: str, expect: int, election: str | None) -> None:
     cluster = Cluster(CLUSTER, data_dir=data_dir, expect=expect, election=election)
     async with cluster, anyio.create_task_group() as tasks:
         if sys.platform != "win32":  # On Windows, Ctrl-C raises KeyboardInterrupt instead.
@@ -41,7 +41,7 @@ if __name__ == "__main__":
     parser = argparse.ArgumentParser(description="Run one server of a cluster.")
     parser.add_argument("data_dir", help="directory for this server's data")
     parser.add_argument("--expect", type=int, default=3, help="servers in a new cluster")
-    parser.add_argument("--election", default="bully", help="bully, ring or an installed plugin")
+    parser.add_argument("--election", help="bully (the default), ring or an installed plugin")
     parser.add_argument("--backend", choices=("asyncio", "trio"), default="asyncio")
     options = parser.parse_args()
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(message)s")

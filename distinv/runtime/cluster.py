@@ -84,8 +84,8 @@ class Cluster(Lifecycle):
         *,
         data_dir: str | os.PathLike[str],
         expect: int | None = None,
-        election: str | ElectionFactory = "bully",
-        multicast: str | MulticastFactory = "fanout",
+        election: str | ElectionFactory | None = None,
+        multicast: str | MulticastFactory | None = None,
         discovery: str | DiscoveryFactory | None = None,
         transport: str | TransportFactory | None = None,
         storage: str | StorageFactory = "journal",
@@ -109,8 +109,10 @@ class Cluster(Lifecycle):
             data_dir: Directory for the server's persistent state. The `memory` storage writes
                 nothing to it.
             expect: Number of servers to wait for before bootstrapping a new cluster.
-            election: Name or factory of the election plugin.
-            multicast: Name or factory of the multicast plugin.
+            election: Name or factory of the election plugin. Defaults to "bully". The choice of
+                `distinv switch` overrides this argument, with a warning.
+            multicast: Name or factory of the multicast plugin. Defaults to "fanout". A switch
+                overrides it too.
             discovery: Name or factory of the discovery plugin. Pass an argument to the plugin as
                 "NAME:ARGUMENT". Defaults to "static" if `servers` is given, and to "beacon"
                 otherwise.
@@ -163,19 +165,23 @@ class Cluster(Lifecycle):
         # A disabled plugin may contain an observer, so the server's status must report it.
         self._observer_group.failures += registry.problems()
         discovery = discovery or ("static" if addresses else "beacon")
+        own_election = "bully" if election is None else election
+        own_multicast = "fanout" if multicast is None else multicast
         key, key_file = _key_and_file(key)
         self._plan = Plan(
             settings=Settings(
                 self._name,
                 self._server_name,
                 expect or 0,
-                registry.name_of("election", election),
+                registry.name_of("election", own_election),
                 checked_flag("preempt", preempt),
-                multicast_label=registry.name_of("multicast", multicast),
+                multicast_label=registry.name_of("multicast", own_multicast),
                 elections=registry.switchable("election"),
                 multicasts=registry.switchable("multicast"),
                 trace_clock_ns=time.perf_counter_ns if LOGGER.isEnabledFor(logging.DEBUG) else None,
                 never_vote=never_vote,
+                is_election_explicit=election is not None,
+                is_multicast_explicit=multicast is not None,
             ),
             config=self._config,
             data_dir=directory,
@@ -185,8 +191,8 @@ class Cluster(Lifecycle):
             advertise=advertise,
             insecure=checked_flag("insecure", insecure),
             servers=addresses,
-            election=registry.load("election", election),
-            multicast=registry.load("multicast", multicast),
+            election=registry.load("election", own_election),
+            multicast=registry.load("multicast", own_multicast),
             discovery=registry.load("discovery", discovery),
             discovery_name=registry.name_of("discovery", discovery),
             discovery_option=discovery if isinstance(discovery, str) else "",

@@ -127,3 +127,27 @@ async def test_switch_needs_the_right_to_operate_and_valid_names(tmp_path: Path)
         assert in_use(server) == ("bully", "fanout")
         await operator.switch(election="ring")
         assert in_use(server) == ("ring", "fanout")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("options", "advice"),
+    [
+        ({}, ""),
+        ({"election": Ring, "multicast": "group"}, ""),
+        ({"election": "bully"}, "run `distinv switch --cluster shop --election bully`"),
+        ({"multicast": "fanout"}, "run `distinv switch --cluster shop --multicast fanout`"),
+        ({"election": type("Mine", (Ring,), {})}, "To use Mine, give it a NAME"),
+    ],
+)
+async def test_switch_warns_only_if_it_overrides_an_explicit_plugin(
+    options: dict[str, Any], advice: str, tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    caplog.set_level("WARNING", "distinv")
+    shop = FileCluster(tmp_path, 1)
+    async with running(shop.server(0)), shop.client() as client:
+        await client.switch(election="ring", multicast="group")
+    async with running(shop.server(0, **options)) as (server,):
+        assert in_use(server) == ("ring", "group")
+    assert caplog.text.count("overrides") == (1 if advice else 0)
+    assert advice in caplog.text

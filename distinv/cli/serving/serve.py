@@ -70,13 +70,12 @@ def add_to(commands: Commands) -> None:
         "nats://HOST:4222",
     )
     parser.add_argument(
-        "--election", metavar="NAME", default="bully", help="election plugin, such as bully or ring"
+        "--election", metavar="NAME", help="election plugin, such as ring (default: bully)"
     )
     parser.add_argument(
         "--multicast",
         metavar="NAME",
-        default="fanout",
-        help="multicast plugin, such as fanout or group",
+        help="multicast plugin, such as group (default: fanout)",
     )
     parser.add_argument(
         "--storage",
