@@ -148,6 +148,8 @@ async def _await_result(subject: str, plugin: object, method: str, *arguments: o
 
 async def _await_log_result(subject: str, log: object, method: str, *arguments: object) -> object:
     result = await _await_result(subject, log, method, *arguments)
+    if result is None and method == "last_index":
+        return 0  # SQL's `max()` gives None for an empty log.
     return required_result("log", method, result)
 
 

@@ -125,14 +125,15 @@ async def test_group_transport_must_return_results(
             await transport.join_group(GROUP).receive()
 
 
-@pytest.mark.parametrize("method", ["append", "last_index", "names", "warnings"])
-async def test_log_must_return_results_except_for_a_missing_blob(method: str) -> None:
+@pytest.mark.parametrize("method", ["append", "names", "warnings"])
+async def test_log_must_return_results_except_for_missing_data(method: str) -> None:
     async def open_log(context: object) -> object:
         methods = [name for name in vars(SharedLog) if not name.startswith("_")]
         return SimpleNamespace(**dict.fromkeys(methods, forget_async))
 
     log = await checked("log", "mine", open_log)(None)
     assert await log.get("header") is None
+    assert await log.last_index() == 0
     with pytest.raises(PluginError, match=f"{method}.* returned None, but must return"):
         await getattr(log, method)()
 
