@@ -178,6 +178,20 @@ async def test_failed_live_stock_refuses_reads(tmp_path, monkeypatch):
             await stock.aclose()
 
 
+async def test_failed_till_raises_the_cause(tmp_path, monkeypatch):
+    async def fail(_):
+        raise ZeroDivisionError
+
+    monkeypatch.setattr(Till, "_keep_booking", fail)
+    async with unopened("Till", tmp_path) as till:
+        await till.open()
+        await till._detached._ended.wait()
+        with pytest.raises(ZeroDivisionError):
+            await till.sell(1, {"MUG": 1})
+        with pytest.raises(ZeroDivisionError):
+            await till.aclose()
+
+
 async def test_timeout_interrupts_a_hanging_open():
     before = task_ids()
     with pytest.raises(TimeoutError), anyio.fail_after(1):

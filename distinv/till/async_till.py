@@ -69,6 +69,7 @@ class Till(Lifecycle):
         self._settings = Settings.checked(backend_of(inventory), name, journal, location, clock)
         self._background = checked_flag("background", background)
         self._register: Register | None = None
+        self._failure: Exception | None = None
 
     async def _open_resources(self, stack: AsyncExitStack) -> None:
         def open_register() -> Register:
@@ -77,6 +78,7 @@ class Till(Lifecycle):
             return register
 
         self._register = await self._settings.backend.run_blocking(open_register)
+        self._failure = None
         self._booking = anyio.Lock()
         self._wakeup = anyio.Event()
         if self._background:
@@ -84,6 +86,9 @@ class Till(Lifecycle):
             stack.callback(group.cancel_scope.cancel)
             stack.push_async_callback(self._book_last_receipts)
             group.start_soon(self._keep_booking)
+
+    def _on_early_end(self, failure: Exception | None) -> None:
+        self._failure = failure
 
     async def sell(
         self, number: ReceiptNumber, lines: Lines, *, occurred_at: datetime | None = None
@@ -188,6 +193,8 @@ class Till(Lifecycle):
         await self._change(lambda register: register.book_anyway(number))
 
     def _opened(self) -> Register:
+        if self._failure is not None:
+            raise self._failure
         if self._register is None:
             raise ConfigError("the Till is not open; use `async with Till(...)`")
         self._register.file.check_open()
