@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import AsyncExitStack
 from datetime import datetime
 from typing import TypeVar
@@ -110,6 +110,7 @@ class Till(Lifecycle):
             StorageError: The journal cannot be written.
         """
         stamp = self._opened().stamp(occurred_at)
+        lines = _fetched(lines)
         return await self._change(lambda register: register.sell(number, lines, stamp))
 
     async def take_back(
@@ -130,6 +131,7 @@ class Till(Lifecycle):
             occurred_at: The true time of a return that is entered later.
         """
         stamp = self._opened().stamp(occurred_at)
+        lines = _fetched(lines)
         return await self._change(lambda register: register.take_back(number, lines, sale, stamp))
 
     async def void(self, number: ReceiptNumber) -> None:
@@ -223,3 +225,8 @@ class Till(Lifecycle):
             if await self._call(Register.has_unsent):
                 async with self._booking:
                     await self._opened().bookkeeper.run_in_background()
+
+
+def _fetched(lines: Lines) -> Lines:
+    """Read an iterator in the caller's thread, which is the only one that a cursor may allow."""
+    return tuple(lines) if isinstance(lines, Iterator) else lines
