@@ -116,6 +116,7 @@ def test_only_io_layers_import_async_libraries() -> None:
         "client.live",
         "client.watch_start",
         "client.watchdog",
+        "client.window",
         "client.loop_thread",
         "partitions",
         "sync",

@@ -13,7 +13,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import closing, suppress
 from time import time_ns
-from typing import Any, NamedTuple, Protocol, TypeVar
+from typing import Any, NamedTuple, Protocol, TypeAlias, TypeVar
 
 from distinv.api.arguments import Timeout
 from distinv.api.builders.base import Call
@@ -27,8 +27,15 @@ from distinv.inventory.protocol.queries import History
 from distinv.model import Change, Cursor, ExportReport, Page, Progress, Receipt
 from distinv.wire.versions import NEWEST_PROTOCOL
 
+K = TypeVar("K")
 T = TypeVar("T")
 B_co = TypeVar("B_co", bound="Backend", covariant=True)
+Step: TypeAlias = Callable[["Backend", K], Awaitable[T]]
+
+WINDOW = 50
+"""The most steps that a job has under way. Their replies take under a second at 1 Mbit/s, if each
+has up to 2 kB, so other calls on that line do not time out.
+"""
 
 
 class Export(Protocol):
@@ -95,6 +102,19 @@ class Backend(ABC):
     @abstractmethod
     async def query(self, prepared: PreparedQuery[T]) -> T:
         """Run a query and return its result."""
+
+    async def run_each(self, step: Step[K, T], keys: Iterable[K]) -> list[T]:
+        """Return `step(backend, key)` for each key. A client runs up to `WINDOW` steps at once.
+
+        A step must use only the backend that it is given, and must neither block nor call the
+        application: a blocking client runs it in its event loop. After an error, no further step
+        starts. Those under way finish, and the error of the earliest key is raised.
+        """
+        return [await step(self, key) for key in keys]
+
+    async def query_each(self, queries: Iterable[PreparedQuery[T]]) -> list[T]:
+        """Run independent queries with `run_each`, and return their results."""
+        return await self.run_each(lambda backend, query: backend.query_fully(query), queries)
 
     def set_bookmark(self, name: str, seq: int) -> None:
         """Keep a seq in a store, where it outlasts any archive but goes back with a restore."""

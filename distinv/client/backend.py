@@ -5,7 +5,7 @@ It also enforces the invariant on idempotency keys that is described in `attempt
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from contextlib import AbstractContextManager, closing, suppress
 from datetime import timedelta
 from functools import partial
@@ -23,7 +23,7 @@ from distinv._util.thread_work import ThreadWork
 from distinv._util.threads import uses_gevent
 from distinv.api import query_builders
 from distinv.api.arguments import Timeout, seconds_of
-from distinv.api.backend import Backend, ServerProtocols
+from distinv.api.backend import Backend, ServerProtocols, Step
 from distinv.api.calls import Call
 from distinv.api.count_sheets import resolve_parts
 from distinv.api.locations import needs_fallback, without_ensure
@@ -35,6 +35,7 @@ from distinv.client.availability import RETRY_AFTER
 from distinv.client.driver import ClientDriver, yield_to_io
 from distinv.client.open_calls import Completion
 from distinv.client.watch_start import WatchStarter
+from distinv.client.window import run_in_window
 from distinv.config import SECOND, Timing
 from distinv.credentials import Claims
 from distinv.discovery.static import StaticDiscovery
@@ -58,6 +59,7 @@ from distinv.model import Receipt
 from distinv.wire.endpoint import Endpoint
 from distinv.wire.versions import NEWEST_PROTOCOL
 
+K = TypeVar("K")
 T = TypeVar("T")
 _Begun: TypeAlias = tuple[Call[T], int, Future[Completion], Attempt | None, int]
 """A submitted command, as the tuple (call, id, future, attempt, deadline). The attempt is None
@@ -300,6 +302,9 @@ class ClientBackend(Backend):
     def cluster_id(self) -> int:
         """Return the id of the connected cluster, or 0 if it is not known yet."""
         return 0 if self.endpoint is None else self.endpoint.cluster_id
+
+    async def run_each(self, step: Step[K, T], keys: Iterable[K]) -> list[T]:
+        return await run_in_window(partial(step, self), keys)
 
     async def query(self, prepared: PreparedQuery[T]) -> T:
         deadline, linearizable, min_seq, may_extend = self.read_options(prepared)

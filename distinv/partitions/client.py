@@ -19,6 +19,7 @@ from collections.abc import (
 )
 from contextlib import AsyncExitStack, asynccontextmanager, closing
 from datetime import timedelta
+from functools import partial
 from typing import Any, TypeVar
 
 import anyio
@@ -29,7 +30,7 @@ from msgspec.structs import replace
 from distinv._util.lifecycle import Lifecycle
 from distinv._util.wrong_with import refuses
 from distinv.api.arguments import Timeout, rows_of, text
-from distinv.api.backend import Backend, Export, ServerProtocols, backend_of
+from distinv.api.backend import Backend, Export, ServerProtocols, Step, backend_of
 from distinv.api.calls import Call
 from distinv.api.paging import AsyncStream, Ends, QueryAfter
 from distinv.api.query_builders import PreparedQuery, ReadOptions
@@ -38,6 +39,7 @@ from distinv.api.watching import Watch
 from distinv.client.attempts import Attempts
 from distinv.client.backend import ClientBackend, span_us
 from distinv.client.client import InventoryClient
+from distinv.client.window import run_in_window
 from distinv.config import SECOND
 from distinv.errors import (
     ConfigError,
@@ -74,6 +76,7 @@ from distinv.partitions.requests import Requests, gather
 from distinv.partitions.results import NO_SEQ, in_line_order, may_be_late, with_advice_for_late
 from distinv.partitions.watching import MergedWatch
 
+K = TypeVar("K")
 T = TypeVar("T")
 
 
@@ -357,6 +360,9 @@ class PartitionedBackend(Backend):
             await super().release_on_error(release)
 
     # --- queries ------------------------------------------------------------------------------
+
+    async def run_each(self, step: Step[K, T], keys: Iterable[K]) -> list[T]:
+        return await run_in_window(partial(step, self), keys)
 
     async def query(self, prepared: PreparedQuery[T]) -> T:
         parts = reading.split_query(prepared.query, len(self._clients))

@@ -25,7 +25,7 @@ from distinv._util.forks import process_key
 from distinv._util.settings import checked_list
 from distinv._util.wrong_with import refuses
 from distinv.api.arguments import Timeout
-from distinv.api.backend import Backend, ServerProtocols, backend_of, check_inventory
+from distinv.api.backend import Backend, ServerProtocols, Step, backend_of, check_inventory
 from distinv.api.calls import Call
 from distinv.api.query_builders import PreparedQuery
 from distinv.api.stock_copy import StockCopy
@@ -51,6 +51,7 @@ if TYPE_CHECKING:  # Most programs need neither, so avoid the cost of importing 
 
     from distinv.partitions.client import PartitionedClient
 
+K = TypeVar("K")
 T = TypeVar("T")
 Client = TypeVar("Client", client.InventoryClient, "PartitionedClient")
 Key: TypeAlias = bytes | str | os.PathLike[str]
@@ -201,6 +202,12 @@ class ThreadBackend(Backend, Generic[Client]):
 
     async def resolve(self, key: str, timeout: Timeout) -> Receipt | RejectionError | None:
         return self.call(lambda client: backend_of(client).resolve(key, timeout))
+
+    async def run_each(self, step: Step[K, T], keys: Iterable[K]) -> list[T]:
+        all_keys = list(keys)
+        if len(all_keys) <= 1:  # Save the switch to the loop's thread.
+            return await super().run_each(step, all_keys)
+        return self.call(lambda client: backend_of(client).run_each(step, all_keys))
 
     async def query(self, prepared: PreparedQuery[T]) -> T:
         if (direct := self.connection().direct) is not None:
