@@ -7,7 +7,7 @@ supplier, they stay on sale.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any, NamedTuple
 
@@ -58,13 +58,19 @@ async def warn_of_doubtful_corrections(backend: Backend, call: Call[Any], receip
     """Warn of each reversal that is a correction only by default, and that a count has absorbed."""
     kept_out = {line.sku for line in receipt.already_counted if line.quantity > 0}
     kept_in = {line.sku for line in receipt.already_counted if line.quantity < 0}
+    is_alone = len(call.operations) == 1
+    checks: list[Callable[[Backend], Awaitable[str | None]]] = []
     for operation in call.operations:
         if not isinstance(operation, Reverse | ReverseLines):
             continue
         if kept_out and isinstance(operation, Reverse) and not operation.about.reason:
-            await _check_sale(backend, operation.seq, kept_out, is_alone=len(call.operations) == 1)
+            checks.append(partial(_sale_warning, operation.seq, kept_out, is_alone=is_alone))
         if kept_in and not _is_explicit(operation):
-            await _check_delivery(backend, operation.seq, kept_in, receipt)
+            checks.append(partial(_delivery_warning, operation.seq, kept_in, receipt))
+    # The steps only return their warnings, so that these keep the order of the operations.
+    for warning in await backend.run_each(lambda backend, check: check(backend), checks):
+        if warning is not None:
+            warn_caller(warning)
 
 
 def _is_explicit(operation: Reverse | ReverseLines) -> bool:
@@ -79,22 +85,27 @@ def _is_explicit(operation: Reverse | ReverseLines) -> bool:
     return about.reason == reasons.RETURNED
 
 
-async def _check_sale(backend: Backend, seq: int, kept_out: set[str], *, is_alone: bool) -> None:
+async def _sale_warning(
+    seq: int, kept_out: set[str], backend: Backend, *, is_alone: bool
+) -> str | None:
     original = await _look_up(backend, seq, kept_out)
     skus = original.skus_among(kept_out, _is_sale)
     if not skus:
-        return
+        return None
     # Another `reverse` is the right advice only if it would return nothing but the sale.
     can_repeat = is_alone and all(map(_is_sale, original.entries))
     start_of_call = f"reverse({seq}" if can_repeat else "receive(lines"
-    warn_caller(_NOT_RESTOCKED.format(seq=seq, skus=_listed(skus), start_of_call=start_of_call))
+    return _NOT_RESTOCKED.format(seq=seq, skus=_listed(skus), start_of_call=start_of_call)
 
 
-async def _check_delivery(backend: Backend, seq: int, kept_in: set[str], receipt: Receipt) -> None:
+async def _delivery_warning(
+    seq: int, kept_in: set[str], receipt: Receipt, backend: Backend
+) -> str | None:
     original = await _look_up(backend, seq, kept_in)
     skus = original.skus_among(kept_in, _is_delivery)
-    if skus:
-        warn_caller(_NOT_REMOVED.format(seq=seq, skus=_listed(skus), own_seq=receipt.seq))
+    if not skus:
+        return None
+    return _NOT_REMOVED.format(seq=seq, skus=_listed(skus), own_seq=receipt.seq)
 
 
 def _is_sale(entry: LedgerEntry) -> bool:

@@ -53,26 +53,39 @@ class AsyncStream(Generic[T]):
             self._ready.extend(part)
         return self._ready.popleft()
 
+    def take_ready(self) -> list[T]:
+        """Remove and return the values that have already arrived."""
+        ready = list(self._ready)
+        self._ready.clear()
+        return ready
+
+
+def follow(
+    fetch: Callable[[Any], Awaitable[Page[T]]], after: Cursor | None = None
+) -> AsyncStream[Page[T]]:
+    """Iterate over the pages that `fetch` returns for each cursor, without a fixed end."""
+    has_ended = False
+
+    async def more() -> list[Page[T]] | None:
+        nonlocal after, has_ended
+        if has_ended:
+            return None
+        page = await fetch(after)
+        after = page.next
+        has_ended = after is None
+        return [page]
+
+    return AsyncStream(more)
+
 
 def pages(backend: Backend, build: Callable[..., PreparedQuery[Page[T]]]) -> AsyncStream[Page[T]]:
     """Iterate over the pages of a query. `build` must accept the keywords `after` and `limit`."""
-    page: Page[T] | None = None
     ends: Ends = {}
 
     def query_after(cursor: Cursor | None) -> PreparedQuery[Page[T]]:
         return build(after=cursor, limit=PAGE_ROWS)
 
-    async def more() -> list[Page[T]] | None:
-        nonlocal page
-        cursor = None
-        if page is not None:
-            if page.next is None:
-                return None
-            cursor = page.next
-        page = await backend.query_page(query_after, cursor, ends)
-        return [page]
-
-    return AsyncStream(more)
+    return follow(lambda cursor: backend.query_page(query_after, cursor, ends))
 
 
 def rows(backend: Backend, build: Callable[..., PreparedQuery[Page[T]]]) -> AsyncStream[T]:

@@ -106,7 +106,7 @@ async def warn_of_unused_times(
 ) -> None:
     """Warn about an accepted command whose stated times were not used. This never raises."""
     kinds = {operation.kind for operation in operations}
-    overwritten: dict[tuple[str, str], _Period] = {}
+    back_dated: list[tuple[SetOnHand, _Period]] = []
     added: dict[tuple[str, str], _Period] = {}
     for operation in operations:
         stated_us = operation.about.occurred
@@ -117,25 +117,35 @@ async def warn_of_unused_times(
         if isinstance(operation, AddToCount):
             added |= _between_shelves(operation, stated_us, accepted)
         elif isinstance(operation, SetOnHand):
-            if is_back_dated and not await _was_count(backend, operation, accepted):
-                overwritten[operation.sku, operation.location] = _Period(
-                    stated_us, accepted.time_us
-                )
+            if is_back_dated and operation.about.reason != COUNT:
+                back_dated.append((operation, _Period(stated_us, accepted.time_us)))
         elif isinstance(operation, ApplyCount | ApplyCountIfUnchanged) and is_back_dated:
             await _check_applied(backend, operation.count, stated_us, accepted)
         elif operation.kind == Kind.OPEN_COUNT and Kind.RECORD_COUNT not in kinds:
             warn_caller(
                 _OPENED
             )  # The lines come later, so nothing shows yet whether the time matters.
+    overwritten = await _overwritten(backend, back_dated, accepted)
     await _warn_if_moved(backend, overwritten, accepted, _OVERWRITTEN)
     await _warn_if_moved(backend, added, accepted, _ADDED)
 
 
+async def _overwritten(
+    backend: Backend, back_dated: list[tuple[SetOnHand, _Period]], accepted: Accepted
+) -> _Periods:
+    """Return the periods of the operations that were not booked as counts."""
+    operations = [operation for operation, _ in back_dated]
+    were_counts = await backend.run_each(partial(_was_count, accepted=accepted), operations)
+    return {
+        (operation.sku, operation.location): period
+        for (operation, period), was_count in zip(back_dated, were_counts, strict=True)
+        if not was_count
+    }
+
+
 async def _was_count(backend: Backend, operation: SetOnHand, accepted: Accepted) -> bool:
-    """Return whether a `set_on_hand` was booked as a physical count, as far as is known."""
+    """Return whether a reason other than "count" was booked as a count, as far as is known."""
     reason = operation.about.reason
-    if reason == COUNT:
-        return True
     if meaning_of(reason) != COUNT:
         return False
     # Another letter case needs protocol 6, which then books the reason in lower case.

@@ -7,11 +7,13 @@ least as long as an attempt's time limit, so an order that could still succeed i
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from random import uniform
 
 import anyio
 
 from distinv.client.driver import LOGGER
+from distinv.client.window import run_in_window
 from distinv.config import SECOND
 from distinv.errors import DistinvError, OutcomeUnknown, PermissionDenied, Unavailable
 from distinv.partitions.finishing import Attempt, attempt_of, finish_reachable, open_reservations
@@ -53,8 +55,8 @@ class AbandonedOrders:
         """
         found, errors = await try_each(self._new_requests().numbers, self._open_attempts)
         attempts = {attempt for in_partition in found.values() for attempt in in_partition}
-        for attempt in sorted(attempts & self._seen, key=lambda attempt: attempt.reference):
-            await self._finish(attempt, frozenset(errors))
+        abandoned = sorted(attempts & self._seen, key=lambda attempt: attempt.reference)
+        await run_in_window(partial(self._finish, down=frozenset(errors)), abandoned)
         self._seen = attempts
         self._reported &= attempts
 

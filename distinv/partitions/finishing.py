@@ -31,6 +31,7 @@ from msgspec.structs import replace
 
 from distinv._util.plain_data import PlainData
 from distinv.api import query_builders
+from distinv.client.window import run_in_window
 from distinv.errors import (
     DistinvError,
     IdempotencyKeyReused,
@@ -46,7 +47,6 @@ from distinv.inventory.protocol.commands import Fulfill, Kind, Metadata, Release
 from distinv.inventory.protocol.compatibility import effects_of
 from distinv.inventory.protocol.history import KeyUse, Record, replayed_outcome
 from distinv.inventory.protocol.outcomes import Accepted
-from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import Cursor, Reservation, ReservationState, datetime_of
 from distinv.partitions.requests import Requests, gather, raise_first, try_each
 from distinv.partitions.results import merged
@@ -267,16 +267,19 @@ async def finish_all(
     count = len(requests.numbers)
     attempts = [attempt_of(row.reference, row.id, count) for rows in found.values() for row in rows]
     sold: list[bool] = []
-    for attempt in dict.fromkeys(attempts):
-        if attempt is None or attempt.numbers[0] in down:
-            continue
+
+    async def finish_one(attempt: Attempt) -> None:
         first = attempt.numbers[0]
+        if first in down:
+            return
         try:
             sold.append(await finish_reachable(requests.within(timeout_s), attempt, down))
         except OutcomeUnknown:
             errors.setdefault(first, Unavailable("a partition stopped responding; try again"))
         except DistinvError as error:
             errors.setdefault(first, error)
+
+    await run_in_window(finish_one, [attempt for attempt in dict.fromkeys(attempts) if attempt])
     raise_first(errors)
     return FinishReport(sold=sold.count(True), released=sold.count(False))
 
@@ -310,15 +313,8 @@ async def find(
     after: Cursor | None = None,
 ) -> list[Reservation]:
     """Return all matching reservations in a partition, oldest first."""
-    found: list[Reservation] = []
-    while True:
-        prepared = query_builders.list_reservations(
-            state, reference=reference, after=after, limit=LIMITS.page_rows
-        )
-        page = await requests.query(number, prepared)
-        found += page
-        if (after := page.next) is None:
-            return found
+    build = partial(query_builders.list_reservations, state, reference=reference)
+    return [row async for page in requests.pages(number, build, after) for row in page]
 
 
 async def _record(requests: Requests, number: int, seq: int) -> Record:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import partial
 
 from attrs import evolve
 from msgspec.structs import replace
@@ -111,18 +112,13 @@ async def _check_empty(requests: Requests, number: int, location: str) -> None:
     """Raise the error for deleting a location with stock, backorders or a shortfall."""
     if location == MAIN:
         return  # Every partition rejects deleting the main location anyway.
-    after = None
-    while True:
-        prepared = query_builders.list_levels("", location, None, after, LIMITS.page_rows)
-        page = await requests.query(number, prepared)
+    async for page in requests.pages(number, partial(query_builders.list_levels, "", location)):
         if any(level.on_hand for level in page):
             raise _rejection(Reason.LOCATION_HAS_STOCK, location, 0)
         if any(level.waiting for level in page):
             raise _rejection(Reason.HAS_BACKORDERS, location, 0)
         if any(level.shortfall for level in page):
             raise _rejection(Reason.HAS_SHORTFALL, location, 0)
-        if (after := page.next) is None:
-            return
 
 
 def _rejection(reason: Reason, name: str, index: int) -> DistinvError:

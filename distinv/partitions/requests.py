@@ -8,7 +8,7 @@ from typing import Any, TypeVar
 import anyio
 from attrs import evolve, frozen
 
-from distinv.api import calls, query_builders
+from distinv.api import calls, paging, query_builders
 from distinv.api.backend import Backend
 from distinv.api.calls import Call
 from distinv.api.query_builders import PreparedQuery, ReadOptions
@@ -17,7 +17,8 @@ from distinv.errors import DistinvError, TimedOut
 from distinv.inventory.protocol.commands import Operation
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.inventory.protocol.queries import Query
-from distinv.model import Read
+from distinv.inventory.protocol.rules import LIMITS
+from distinv.model import Cursor, Page, Read
 
 T = TypeVar("T")
 
@@ -56,6 +57,14 @@ class Requests:
         options = ReadOptions(read=self.read, timeout=self.time_left_s())
         return await self.clients[number - 1].query(
             PreparedQuery(prepared.query, prepared.read, options)
+        )
+
+    def pages(
+        self, number: int, build: Callable[..., PreparedQuery[Page[T]]], after: Cursor | None = None
+    ) -> paging.AsyncStream[Page[T]]:
+        """Iterate over a list in one partition. `build` must accept `after` and `limit`."""
+        return paging.follow(
+            lambda cursor: self.query(number, build(after=cursor, limit=LIMITS.page_rows)), after
         )
 
     async def answer(self, number: int, query: Query) -> Any:

@@ -188,17 +188,19 @@ def _levels(options: argparse.Namespace) -> int:
 
 
 async def _named_levels(client: InventoryClient, options: argparse.Namespace) -> list[Level]:
+    from distinv.api import query_builders
+    from distinv.api.backend import backend_of
+
     keys = [(sku, options.location or "main") for sku in options.sku]
     at = options.at
     if at is None:
         return list(await client.levels(keys, read=options.read))
-    rows = []
-    for sku, location in keys:
-        rows.append(await client.level(sku, location, at=at, read=options.read))
-        if options.partitions is None:
-            # The stock at a time that has not passed yet can change between two queries.
-            at = rows[0].as_of
-    return rows
+    first = await client.level(*keys[0], at=at, read=options.read)
+    if options.partitions is None:
+        # The stock at a time that has not passed yet can change between two queries.
+        at = first.as_of
+    queries = [query_builders.level(*key, at=at, read=options.read) for key in keys[1:]]
+    return [first, *await backend_of(client).query_each(queries)]
 
 
 def _ledger(options: argparse.Namespace) -> int:

@@ -8,10 +8,9 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
+from functools import partial
 from operator import attrgetter
 from typing import Any
-
-import anyio
 
 from distinv.api import paging, query_builders
 from distinv.api.backend import Backend
@@ -85,33 +84,22 @@ class Units:
 
     async def _from_catalog(self, cluster: Backend, skus: set[str]) -> dict[str, Item]:
         items: dict[str, Item] = {}
-        after = None
-        while True:
-            query = query_builders.list_items(after=after, limit=paging.PAGE_ROWS, **self._options)
-            page = await cluster.query(query)
+        catalog = partial(query_builders.list_items, **self._options)
+        async for page in paging.pages(cluster, catalog):
             items |= {item.sku: item for item in page if item.sku in skus}
-            after = page.next
-            if after is None or len(items) == len(skus):
-                return items
+            if len(items) == len(skus):
+                break
+        return items
 
     async def _individually(self, cluster: Backend, skus: Iterable[str]) -> dict[str, Item]:
-        items: dict[str, Item] = {}
-        errors: list[DistinvError] = []
+        found = await cluster.run_each(self._current_item, skus)
+        return {item.sku: item for item in found if item is not None}
 
-        async def get(sku: str) -> None:
-            try:
-                items[sku] = await cluster.query(query_builders.get_item(sku, **self._options))
-            except UnknownItem:
-                pass  # A deleted item has only a former unit.
-            except DistinvError as error:
-                errors.append(error)
-
-        async with anyio.create_task_group() as group:
-            for sku in skus:
-                group.start_soon(get, sku)
-        if errors:
-            raise errors[0]
-        return items
+    async def _current_item(self, cluster: Backend, sku: str) -> Item | None:
+        try:
+            return await cluster.query(query_builders.get_item(sku, **self._options))
+        except UnknownItem:
+            return None  # A deleted item has only a former unit.
 
 
 def _key(sku: str, owner: object) -> EntryKey:

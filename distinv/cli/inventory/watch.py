@@ -111,28 +111,31 @@ async def _cancel_when_reader_is_gone(scope: CancelScope) -> None:
 
 
 async def _print_changes(options: argparse.Namespace, client: InventoryClient) -> None:
+    from distinv.api.backend import backend_of
     from distinv.model import Change
 
     kinds = None if options.kind is None else [kind.strip() for kind in options.kind.split(",")]
-    watch = client.watch(
+    watch = backend_of(client).watch(
         prefix=options.prefix, location=options.location, after=options.after, kinds=kinds
     )
     print_change: Callable[[Change | Progress], None] | None = None
     printed = 0
-    async for change in watch:
+    async for first in watch:
         # The watch has started, so no change is missed after the header is printed.
         if print_change is None:
             print_change = (
                 _print_object if options.json else partial(_add, options, RunningTable(_COLUMNS))
             )
-        is_change = isinstance(change, Change)
+        changes = [first, *watch.take_ready()]
         if sys.stdout.isatty():
-            await look_up_units(options, client, change)
-        if is_change or options.progress:
-            print_change(change)
-        printed += is_change
-        if printed and printed == options.limit:
-            return
+            await look_up_units(options, client, changes)
+        for change in changes:
+            is_change = isinstance(change, Change)
+            if is_change or options.progress:
+                print_change(change)
+            printed += is_change
+            if printed and printed == options.limit:
+                return
 
 
 def _print_object(change: Change | Progress) -> None:

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 
 from attrs import frozen
 
+from distinv.api import paging
 from distinv.api.corrections import SALES
 from distinv.client.client import InventoryClient
 from distinv.model import LedgerEntry, Line, Receipt
@@ -119,13 +120,14 @@ async def _entries(client: InventoryClient, seq: int) -> list[LedgerEntry]:
     """Return all ledger entries of one command, which may span several pages."""
     # Servers of earlier releases do not know `until`.
     entries: list[LedgerEntry] = []
-    after = None
-    while True:
-        page = await client.ledger(since=seq, after=after, limit=_PAGE_ROWS, timeout=_TIMEOUT_S)
+    pages = paging.follow(
+        lambda after: client.ledger(since=seq, after=after, limit=_PAGE_ROWS, timeout=_TIMEOUT_S)
+    )
+    async for page in pages:
         entries += [entry for entry in page if entry.seq == seq]
-        after = page.next
-        if after is None or any(entry.seq > seq for entry in page):
-            return entries
+        if any(entry.seq > seq for entry in page):
+            break
+    return entries
 
 
 def _key_of(seq: int) -> str:

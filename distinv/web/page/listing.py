@@ -11,6 +11,7 @@ from typing import Generic, TypeAlias, TypeVar
 from anyio.lowlevel import checkpoint
 from attrs import frozen
 
+from distinv.api import paging
 from distinv.errors import DistinvError, Unavailable, VersionMismatch
 from distinv.model import Cursor, Page, Period
 from distinv.web.page.language import FormError
@@ -113,13 +114,9 @@ def _format_cursor(cursor: Cursor) -> str:
 
 
 async def read_all(fetch: Fetch[T]) -> AsyncIterator[T]:
-    cursor = None
-    while True:
-        page = await fetch(cursor, _DOWNLOAD_ROWS)
+    async for page in paging.follow(lambda cursor: fetch(cursor, _DOWNLOAD_ROWS)):
         for row in page:
             yield row
-        if (cursor := page.next) is None:
-            return
 
 
 async def cooperatively(rows: Iterable[Row]) -> AsyncIterator[Row]:

@@ -8,6 +8,9 @@ from functools import partial
 
 from starlette.responses import Response
 
+from distinv.api import query_builders
+from distinv.api.backend import backend_of
+from distinv.api.many_lists import rows_of_each
 from distinv.errors import DistinvError, InsufficientStock, NotFound
 from distinv.model import Item, Line
 from distinv.web.page import header, reporting
@@ -122,14 +125,16 @@ async def _may_be_counted(visit: Visit, booking: Booking) -> bool:
     goods that never left, but not goods that came back after it.
     """
     client = visit.client
-    seq = booking.seq
     async for count in client.iter_counts():
         if count.state == "open" and count.location in booking.locations:
             return True
-    for sold in booking.entries or ():
-        async for entry in client.iter_ledger(sku=sold.sku, location=sold.location, since=seq):
-            if entry.reason == "count" or entry.kind == "apply_count":
-                return True
+    ledgers = [
+        partial(query_builders.ledger, sku=sold.sku, location=sold.location, since=booking.seq)
+        for sold in booking.lines
+    ]
+    async for entry in rows_of_each(backend_of(client), ledgers):
+        if entry.reason == "count" or entry.kind == "apply_count":
+            return True
     return False
 
 

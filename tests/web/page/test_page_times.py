@@ -68,9 +68,8 @@ async def test_queued_booking_has_its_own_time(shop, kind):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("how", ["set", "open", "applied"])
-@pytest.mark.parametrize(("counted", "ledger_rows"), [(4, 1000), (5, 1)])
-async def test_young_sale_leaves_a_later_count(shop, monkeypatch, how, counted, ledger_rows):
-    monkeypatch.setattr(queued, "_LEDGER_ROWS", ledger_rows)
+@pytest.mark.parametrize("counted", [4, 5])
+async def test_young_sale_leaves_a_later_count(shop, how, counted):
     made_at = await stamp(shop)
     await shop.client.receive({"FLOUR": 1})
     await count(shop, how, counted)
