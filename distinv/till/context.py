@@ -31,6 +31,8 @@ class Context:
     clock: TillClock
     was_refused_as_too_new: bool = False
     """Whether `happened` has just been refused. One upgraded server is not enough for it."""
+    is_overloaded: bool = False
+    """Whether a window has just exceeded a limit of the client or the servers."""
 
     @property
     def has_shortfalls(self) -> bool:

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from distinv import InventoryStore, OutcomeUnknown, Unavailable, VersionMismatch
 from distinv.api.backend import Backend, backend_of
 from distinv.api.blocking import run_now
-from distinv.errors import Refused
+from distinv.errors import DistinvError, Refused
 from distinv.inventory.protocol.queries import History
 from distinv.methods.blocking_methods import BlockingInventory
 from distinv.model import datetime_of
@@ -28,7 +28,7 @@ class Killed(BaseException):
 class Connection(Backend):
     """The way from a till to the store. `fault` returns what happens to the next request."""
 
-    begin = end = resolve = next_history = None
+    resolve = next_history = None
 
     def __init__(self, shop):
         self.shop = shop
@@ -58,6 +58,18 @@ class Connection(Backend):
         else:
             self.shop.apply(call)
         raise Killed if fault.endswith("killed") else OutcomeUnknown("No response.")
+
+    async def begin(self, call, timeout):
+        """Report a failure only in `end`, so that the rest of the window is still sent."""
+        try:
+            return await self.send(call, timeout)
+        except DistinvError as error:
+            return error
+
+    async def end(self, begun):
+        if isinstance(begun, DistinvError):
+            raise begun
+        return begun
 
     def set_bookmark(self, name, seq):
         backend_of(self.shop.store).set_bookmark(name, seq)

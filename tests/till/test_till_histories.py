@@ -23,6 +23,7 @@ from support.sweeps import sweep
 from support.till_shop import DAY, HOUR, MINUTE, Killed
 
 from distinv import InsufficientStock, OrderStatus, Refused, UnknownItem
+from distinv.api.backend import WINDOW
 from distinv.api.till_references import is_of_till
 from distinv.sync import Checkout
 
@@ -63,7 +64,7 @@ class History:
             shop.open_till(name, ahead=ahead).connection.fault = self.fault
         self.back_up()
 
-    def run(self, steps=70):
+    def run(self, steps=70, backlogs=0):
         events = {
             self.sell: 10,
             self.take_back: 3,
@@ -89,7 +90,10 @@ class History:
             self.back_up: 0.5,
             self.restore: 0.6,
         }
-        for event in self.chance.choices(list(events), list(events.values()), k=steps):
+        schedule = self.chance.choices(list(events), list(events.values()), k=steps)
+        for _ in range(backlogs):
+            schedule.insert(self.chance.randrange(steps), self.catch_up)
+        for event in schedule:
             self.shop.wait(self.chance.choice(PAUSES))
             event()
         self.close_books()
@@ -188,6 +192,51 @@ class History:
             shown = sale if self.chance.random() < 0.8 else None
             self.move(self.ring_up(desk, "take_back", lines, sale=shown), "returned", lines)
             self.sync(desk)
+
+    def ring_up_backlog(self, desk):
+        """Fill more than a window, and return the references of the mistakes in it."""
+        goods = Counter(MUG=2 * WINDOW, VASE=2 * WINDOW)
+        self.enter(self.move(f"delivery-{next(self.numbers)}", "received", goods))
+        mistakes = []
+        for _ in range(WINDOW + self.chance.randint(5, 25)):
+            self.shop.wait(1)
+            lines = Counter([self.chance.choice(list(goods))])
+            sales = [sale for sale, units in self.returnable.items() if lines <= units]
+            kind = self.chance.choices(["sale", "gift", "return", "mistake"], [30, 1, 3, 2])[0]
+            if kind == "mistake":
+                mistakes.append(self.ring_up(desk, "sell", lines))
+            elif kind == "return" and sales:
+                sale = self.chance.choice(sales)
+                self.returnable[sale] -= lines
+                self.move(self.ring_up(desk, "take_back", lines, sale=sale), "returned", lines)
+            else:
+                sale = self.ring_up(desk, "sell", lines + Counter(GIFT=int(kind == "gift")))
+                self.move(sale, "sold", lines)
+                self.returnable[sale] = Counter(lines)
+        return mistakes
+
+    def catch_up(self):
+        """Send a backlog, with voids, a backup and faults between the commands of a window."""
+        desk = self.desk()
+        mistakes = self.ring_up_backlog(desk)
+        self.voids += mistakes
+        events = [partial(desk.void, mistake.rpartition(":")[2]) for mistake in mistakes]
+        events.append(self.back_up)
+        self.chance.shuffle(events)
+
+        def interfere(is_command):
+            if is_command and events and self.chance.random() < 0.1:
+                events.pop()()
+            return self.fault(is_command) if is_command and self.chance.random() < 0.1 else None
+
+        desk.connection.is_up = True
+        desk.connection.fault = interfere
+        self.sync(desk)
+        desk.connection.fault = self.fault
+        for mistake in mistakes:
+            desk.void(mistake.rpartition(":")[2])
+        if self.chance.random() < 0.4:
+            self.restore()
 
     def fault(self, is_command):
         if not self.is_flaky:
@@ -447,3 +496,8 @@ class History:
 @pytest.mark.parametrize("seed", sweep(SEEDS, default=20))
 def test_tills_and_a_checkout_book_what_happened_on_the_shelf(shop, seed):
     History(shop, seed).run()
+
+
+@pytest.mark.parametrize("seed", sweep(SEEDS, default=3))
+def test_backlogs_longer_than_a_window_book_what_happened_on_the_shelf(shop, seed):
+    History(shop, seed).run(steps=20, backlogs=1)

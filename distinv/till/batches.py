@@ -1,0 +1,52 @@
+"""Chooses the receipts that a till visits together.
+
+Invariant: the visit to a sale ends before that to its return begins. A return needs its sale's seq,
+so such sales go ahead of their batch. All other receipts keep their order.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from distinv.till.context import Context
+from distinv.till.records import Entry
+
+_LINES_MAX = 2_000
+"""Keeps a window of very long receipts from timing out on a slow line."""
+
+
+def batches(context: Context, page: list[Entry]) -> Iterator[list[Entry]]:
+    for group in _groups(context, page):
+        originals = {entry.sale.original for entry in group}
+        returned = []
+        others = []
+        for entry in group:
+            if context.reference(entry.number) in originals:
+                returned.append(entry)
+            else:
+                others.append(entry)
+        yield from filter(None, (returned, others))
+
+
+def _groups(context: Context, page: list[Entry]) -> Iterator[list[Entry]]:
+    is_one_by_one = len(page) == 1 or context.is_overloaded or not context.has_shortfalls
+    group: list[Entry] = []
+    room = _LINES_MAX
+    for entry in page:
+        size = len(entry.sale.lines)
+        if is_one_by_one or _depends_on_stock(entry):
+            size = _LINES_MAX  # The receipt fills a group alone.
+        if size > room:
+            yield group
+            group = []
+            room = _LINES_MAX
+        group.append(entry)
+        room -= size
+    yield group
+
+
+def _depends_on_stock(entry: Entry) -> bool:
+    """Return whether the commands of other receipts could outdate a receipt's plan."""
+    wait = entry.progress.wait
+    waits_on_older_servers = wait is not None and wait.waits_for in ("stock", "time")
+    return waits_on_older_servers or entry.progress.may_be_short
