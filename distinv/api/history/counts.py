@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from functools import partial
 from math import inf
 from typing import NamedTuple, TypeAlias
 
-from distinv.api import query_builders
+from distinv.api import paging, query_builders
 from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
 from distinv.api.history.commands import PastCommand
@@ -91,6 +92,8 @@ class AppliedCounts:
         """The time back to which the ledger of a level has been searched."""
         self._recounts: dict[tuple[int, int], dict[_Level, LastCount | None]] = {}
         """The counts that commands have left in force, by seq and time. Partitions share seqs."""
+        self._entered: dict[int, dict[_Level, LastCount | None]] = {}
+        """The same by seq alone, for corrections, which partitions do not have."""
         self._history_since_us = inf
         self._history: dict[_Level, LastCount | None] = {}
         """The counts that all commands since `_history_since_us` have left in force."""
@@ -118,13 +121,20 @@ class AppliedCounts:
         self._loaded_since_us.update(hidden_us)
         if len(hidden_us) > _FEW_LEVELS and not self._backend.is_partitioned:
             await self._read_history(min(hidden_us.values()), _LINES_PER_SEARCH * len(hidden_us))
+        unread = []
         for level, since_us in hidden_us.items():
-            if since_us >= self._history_since_us:
-                applied = self._history.get(level)
-            else:
-                applied = await self._search_ledger(level, since_us)
-            if applied:
+            if since_us < self._history_since_us:
+                unread.append(level)
+            elif applied := self._history.get(level):
                 self._counts[level] = applied
+
+        async def search(backend: Backend, level: _Level) -> None:
+            if applied := await self._search_ledger(backend, level, hidden_us[level]):
+                self._counts[level] = applied
+
+        # The levels usually share one large stocktake, which the first search reads for all.
+        await self._backend.run_each(search, unread[:1])
+        await self._backend.run_each(search, unread[1:])
 
     async def _read_history(self, since_us: int, lines_left: int) -> None:
         """Extend `_history` back to a time, unless the commands are too many or unreadable."""
@@ -158,7 +168,9 @@ class AppliedCounts:
         if time_us <= count.time_us - GRACE_US:
             return True
         # This close to the count, the order of entry matters; see `EventTime.is_in`.
-        entered = (await _counts_after(self._backend, count.applied_seq)).get(level)
+        if count.applied_seq not in self._entered:
+            self._entered[count.applied_seq] = await _counts_after(self._backend, count.applied_seq)
+        entered = self._entered[count.applied_seq].get(level)
         if entered is None or seq < entered.seq:
             return seq < count.applied_seq
         command = await read_command(self._backend, seq)
@@ -167,29 +179,26 @@ class AppliedCounts:
         is_exact = any(effect.is_exact for effect in command.effects)
         return is_exact or time_us <= command.time_us - GRACE_US
 
-    async def _search_ledger(self, level: _Level, since_us: int) -> LastCount | None:
+    async def _search_ledger(
+        self, backend: Backend, level: _Level, since_us: int
+    ) -> LastCount | None:
         """Return a level's applied count, if that was booked or restored since a time."""
         sku, location = level
-        cluster = self._backend.cluster_of(sku)
-        cursor = None
-        while True:
-            page = await cluster.query(
-                query_builders.ledger(sku=sku, location=location, after=cursor, newest_first=True)
-            )
-            for entry in page:
-                booked_us = time_us_of(entry.at)
-                if booked_us < since_us:
-                    return None
-                if entry.kind not in _RECOUNTING_KINDS:
-                    continue
-                stamp = entry.seq, booked_us
-                if level not in self._recounts.setdefault(stamp, {}):
-                    self._recounts[stamp] |= await _counts_after(cluster, entry.seq)
-                if level in self._recounts[stamp]:
-                    return self._recounts[stamp][level]
-            cursor = page.next
-            if cursor is None:
+        cluster = backend.cluster_of(sku)
+        listing = partial(query_builders.ledger, sku=sku, location=location, newest_first=True)
+        # The pages keep their default size, because many searches run at once.
+        async for entry in paging.rows(cluster, lambda after, limit: listing(after=after)):
+            booked_us = time_us_of(entry.at)
+            if booked_us < since_us:
                 return None
+            if entry.kind not in _RECOUNTING_KINDS:
+                continue
+            recounts = self._recounts.setdefault((entry.seq, booked_us), {})
+            if level not in recounts:
+                recounts.update(await _counts_after(cluster, entry.seq))
+            if level in recounts:
+                return recounts[level]
+        return None
 
 
 async def _counts_after(backend: Backend, seq: int) -> dict[_Level, LastCount | None]:

@@ -10,9 +10,9 @@ from collections import Counter
 from collections.abc import Iterable, Mapping
 from functools import partial
 
-from distinv.api import paging, query_builders
-from distinv.api.backend import Backend
+from distinv.api.backend import WINDOW, Backend
 from distinv.api.history.commands import PastEffect
+from distinv.api.history.entries import search_each
 from distinv.api.history.reading import read_command
 
 
@@ -21,23 +21,17 @@ async def returned_so_far(
 ) -> Counter[tuple[str, str]]:
     """Return the `sold` units that came back, by SKU and location. Only `skus` are up to date.
 
-    This may read all entries of those items since the sale.
+    This reads all entries of those items since the sale.
     """
-    returned: Counter[tuple[str, str]] = Counter()
-    newest_seq = sale_seq
-    for sku in skus:
-        listing = partial(query_builders.ledger, sku=sku, since=newest_seq + 1, newest_first=True)
-        async for entry in paging.rows(backend, listing):
-            if entry.kind != "reverse":
-                continue
-            reversal = await _last_reversal_in(backend, entry.seq, sale_seq)
+    searches = [{"sku": sku, "since": sale_seq + 1} for sku in skus]
+    entries = await search_each(backend, searches, "reverse")
+    seqs = sorted({entry.seq for entry in entries}, reverse=True)
+    read = partial(_last_reversal_in, sale_seq=sale_seq)
+    for start in range(0, len(seqs), WINDOW):
+        for reversal in await backend.run_each(read, seqs[start : start + WINDOW]):
             if reversal is not None:
-                returned = Counter(
-                    sold if reversal.completes_reversal else reversal.reversed_so_far
-                )
-                newest_seq = entry.seq
-                break
-    return returned
+                return Counter(sold if reversal.completes_reversal else reversal.reversed_so_far)
+    return Counter()
 
 
 async def _last_reversal_in(backend: Backend, seq: int, sale_seq: int) -> PastEffect | None:

@@ -90,8 +90,9 @@ async def _recorded_items(backend: Backend, seq: int, skus: set[str]) -> dict[st
         if after is None:
             break
     deleted = sorted(skus - items.keys())
-    for sku in deleted + await _possibly_replaced(backend, seq, edited):
-        items[sku] = await _look_up(backend, seq, sku)
+    changed = deleted + await _possibly_replaced(backend, seq, edited)
+    former = await backend.run_each(lambda backend, sku: _look_up(backend, seq, sku), changed)
+    items.update(zip(changed, former, strict=True))
     return items
 
 

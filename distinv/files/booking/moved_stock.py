@@ -12,7 +12,7 @@ from functools import partial
 from pathlib import Path
 
 from distinv._util.messages import Message
-from distinv.api import calls, query_builders
+from distinv.api import calls, paging, query_builders
 from distinv.api.backend import Backend
 from distinv.errors import InvalidRequest, PermissionDenied, UnknownItem, VersionMismatch
 from distinv.files.export.exporting import COLUMNS
@@ -46,12 +46,10 @@ async def is_move(backend: Backend, path: Path, table: Table) -> bool:
 async def end_of_ledger(backend: Backend, *, newest: bool) -> Page[LedgerEntry]:
     """Return a page with the newest or the oldest entry, which is empty only if there is none."""
     listing = partial(query_builders.ledger, limit=1, newest_first=newest)
-    cursor = None
-    while True:
-        page = await backend.query_page(lambda after: listing(after=after), cursor)
-        cursor = page.next
-        if page or cursor is None:
-            return page
+    async for page in paging.pages(backend, lambda after, limit: listing(after=after)):
+        if page:
+            break
+    return page
 
 
 def _is_export(path: Path, table: Table) -> bool:

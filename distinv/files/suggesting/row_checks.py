@@ -126,12 +126,16 @@ class DefaultLocationCheck:
     def __init__(self, table: Table) -> None:
         self._table = table
         self._amount = table.wanted.amount
+        self._applies = bool(self._amount) and table.kind != "count"
+        """Items have no location, and a stocktake has its own."""
         self._has_locations = False
         self._section: Question | None = None
         """The question about a line with only a location, as in a report grouped by branch."""
 
     def add(self, row: Row, parts: Sequence[dict[str, Any]], cells: Sequence[Any]) -> None:
         """Look for the first section title, for as long as no row has a location of its own."""
+        if not self._applies:
+            return
         if "location" in parts[0]:
             self._has_locations = True
         if self._has_locations or self._section is not None:
@@ -143,9 +147,7 @@ class DefaultLocationCheck:
     def check(self) -> None:
         """Raise AnswerNeeded for a section title. Add a note if unread text may name a location."""
         table = self._table
-        if not self._amount or table.kind == "count":
-            return  # Items have no location, and a stocktake has its own.
-        if self._has_locations:
+        if not self._applies or self._has_locations:
             return
         if self._section is not None:
             if table.has_handwritten_layout and self._section.subject not in table.locations:

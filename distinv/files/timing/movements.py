@@ -92,8 +92,10 @@ class MovementCheck:
         seen = []
         explained = []
         without_variance = 0  # Such a count found the goods where the books had them.
-        for level in sample:
-            variance = await level.count.variance(self._backend)
+        variances = await self._backend.run_each(
+            lambda backend, level: level.count.variance(backend), sample
+        )
+        for level, variance in zip(sample, variances, strict=True):
             if level.period.end_us <= level.count.time_us:
                 earlier.append(level)
                 if level.may_be_in(variance):

@@ -17,6 +17,7 @@ from distinv.api import paging, query_builders
 from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
 from distinv.api.history.commands import PastCommand
+from distinv.api.history.entries import page_rows_for
 from distinv.api.history.names import COUNT
 from distinv.api.history.reading import commands_since, reading_cost
 from distinv.api.query_builders import PreparedQuery
@@ -56,7 +57,9 @@ class OverwriteSearch:
     async def run(self) -> None:
         earliest_us = min(self._since_us.values())
         if self._backend.is_partitioned:  # Partitions share a ledger, but no history.
-            has_read_all = await self._read_ledger(earliest_us, _LEDGER_PAGES)
+            has_read_all = await self._read_ledger(
+                self._backend, earliest_us, _LEDGER_PAGES, paging.PAGE_ROWS
+            )
         else:
             has_read_all = await self._read_history(earliest_us)
         if not has_read_all:
@@ -85,23 +88,29 @@ class OverwriteSearch:
         levels = list(self._since_us)
         sample = levels[:: ceil(len(levels) / _SAMPLED_LEVELS)]
         self.is_complete = len(sample) == len(levels)
-        pages_each = max(2, _SAMPLED_LEVELS // len(sample))
-        for level in sample:
-            self.is_complete &= await self._read_ledger(self._since_us[level], pages_each, *level)
+        page_rows = page_rows_for(len(sample))
+        later_rows = max(1, _SAMPLED_LEVELS // len(sample) - 1) * paging.PAGE_ROWS
+        pages = 1 + ceil(later_rows / page_rows)
+
+        async def read(backend: Backend, level: Key) -> bool:
+            return await self._read_ledger(backend, self._since_us[level], pages, page_rows, level)
+
+        self.is_complete &= all(await self._backend.run_each(read, sample))
 
     async def _read_ledger(
-        self, since_us: int, pages: int, sku: str | None = None, location: str | None = None
+        self, backend: Backend, since_us: int, pages: int, page_rows: int, only: Key | None = None
     ) -> bool:
         """Read the entries back to a time. Return False if these pages are too few."""
+        sku, location = only or (None, None)
         # `since` would be rejected if that time is archived.
         listing = partial(query_builders.ledger, sku=sku, location=location, newest_first=True)
 
         def query_after(after: Cursor | None) -> PreparedQuery[Page[LedgerEntry]]:
-            return listing(after=after, limit=paging.PAGE_ROWS if cursor else _FIRST_PAGE_ROWS)
+            return listing(after=after, limit=page_rows if cursor else _FIRST_PAGE_ROWS)
 
         cursor: Cursor | None = None
         for _ in range(pages):
-            page = await self._backend.query_page(query_after, cursor)
+            page = await backend.query_page(query_after, cursor)
             for entry in page:
                 if entry.reverses or _is_overwrite(entry.kind, entry.reason):
                     time_us = time_us_of(min(entry.occurred_at or entry.at, entry.at))

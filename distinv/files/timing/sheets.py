@@ -30,7 +30,7 @@ _PAGES_FOR_OLD = 1
 """The ledger pages to read. Old dates are rarely those of a count, and reach back indefinitely."""
 _LEVELS_PER_PAGE = 500
 """Importing this many levels costs a few times as much as reading a page of the ledger."""
-_LIMITS_FOR_RECENT = (1, 20, 1000)
+_LIMITS_FOR_RECENT = (1, 20, 250, 250, 250, 250)
 _LIMITS_FOR_OLD = (1, 20)
 """The sizes of the pages for one level. Often, its newest entry is the only one needed."""
 _SINGLE_LEVELS = 20
@@ -152,9 +152,8 @@ class SheetCheck:
         reads_far = is_recent and not self._is_brief
         limits = _LIMITS_FOR_RECENT if reads_far else _LIMITS_FOR_OLD
         if len(levels) <= _SINGLE_LEVELS:
-            for level in levels.values():
-                if not await self._read_level(level, limits):
-                    self.is_incomplete |= is_recent
+            if not await self._read_levels(list(levels.values()), limits):
+                self.is_incomplete |= is_recent
         elif not await self._read(levels, _PAGES_FOR_RECENT if reads_far else _PAGES_FOR_OLD):
             self.is_incomplete |= is_recent
             await self._read_sample(list(levels.values()), limits, is_recent=is_recent)
@@ -197,12 +196,15 @@ class SheetCheck:
         if is_recent and not self._is_brief and abs(lead) <= _SINGLE_LEVELS:
             unread = await self._last_changed_first(unread)
         sample = unread[:_SINGLE_LEVELS]
-        for done, level in enumerate(sample):
-            if is_recent and abs(lead) > len(sample) - done:
+        while sample:
+            # The vote cannot be decided by fewer levels than this.
+            needed = (len(sample) - abs(lead)) // 2 + 1 if is_recent else len(sample)
+            if needed <= 0:
                 return
             # Any entries that were read before add up to 0, so reading them again is harmless.
-            await self._read_level(level, limits)
-            lead += _lead_of_current([level])
+            await self._read_levels(sample[:needed], limits)
+            lead += _lead_of_current(sample[:needed])
+            sample = sample[needed:]
 
     async def _last_changed_first(self, levels: list[_Level]) -> list[_Level]:
         """Sort levels so that a sample finds even a single one that has changed since its time."""
@@ -222,14 +224,18 @@ class SheetCheck:
         unknown = set(answer.skus)
         return [(sku, location) for sku, location in keys if sku not in unknown]
 
-    async def _read_level(self, level: _Level, limits: Iterable[int]) -> bool:
+    async def _read_levels(self, levels: list[_Level], limits: Iterable[int]) -> bool:
+        return all(await self._backend.run_each(partial(self._read_level, limits=limits), levels))
+
+    @staticmethod
+    async def _read_level(backend: Backend, level: _Level, limits: Iterable[int]) -> bool:
         """Read one level's entries back to its time. Return False if these pages are too few."""
         start = datetime_of(level.period.start_us)
         sku, location = key_of(level.row)
         build = partial(query_builders.ledger, sku=sku, location=location, newest_first=True)
         cursor = None
         for limit in limits:
-            page = await self._backend.query(build(after=cursor, limit=limit))
+            page = await backend.query(build(after=cursor, limit=limit))
             for entry in page:
                 level.add(entry)
                 if level.overwrite is not None or entry.at <= start:
