@@ -7,6 +7,7 @@ which is in the history but not in the ledger entries.
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Iterable
 from functools import partial
 
 from distinv.api import paging, query_builders
@@ -25,8 +26,8 @@ from distinv.model import LedgerEntry
 
 _BLOCK_COMMANDS = 100
 """Number of consecutive commands that one query reads."""
-_MISSES_BEFORE_BLOCK = 3
-"""Number of lookups within a block after which reading all of it is likely to save queries."""
+_MISSES_BEFORE_BLOCK = 20
+"""Number of lookups within a block after which reading all of it takes less processor time."""
 
 
 class Senders:
@@ -38,34 +39,32 @@ class Senders:
         """The senders by cluster and seq."""
         self._misses: Counter[tuple[Backend, int]] = Counter()
         """The number of lookups that needed a query, by cluster and number of the block."""
-        self._blocks_read: set[tuple[Backend, int]] = set()
 
     async def of(self, entry: LedgerEntry) -> Sender:
         """Return the sender of an entry. Raises Unavailable if it has just been archived."""
-        cluster = self._backend.cluster_of(entry.sku)
-        command = cluster, entry.seq
+        command = self._command_of(entry)
         if command not in self._known:
-            await self._read_block_if_busy(cluster, entry.seq)
-        if command not in self._known:
-            found = await read_command(cluster, entry.seq)
-            if found is None:
-                raise history_changed()
-            self._known[command] = sender_of(found)
+            await self.load([entry])
         return self._known[command]
 
-    async def _read_block_if_busy(self, cluster: Backend, seq: int) -> None:
-        """Read all commands around `seq` if several were asked for, or if the previous block was.
+    async def load(self, entries: Iterable[LedgerEntry]) -> None:
+        """Read the senders of many entries together, so that `of` needs no query for them."""
+        wanted = {self._command_of(entry): entry for entry in entries}
+        for command in wanted:
+            if command not in self._known:
+                await self._read_block_if_busy(*command)
+        unknown = {command: wanted[command] for command in wanted if command not in self._known}
+        senders = await self._backend.run_each(_read_sender, unknown.values())
+        self._known.update(zip(unknown, senders, strict=True))
 
-        An import's commands are adjacent, so a rerun then needs far less than a query per order.
-        """
+    def _command_of(self, entry: LedgerEntry) -> tuple[Backend, int]:
+        return self._backend.cluster_of(entry.sku), entry.seq
+
+    async def _read_block_if_busy(self, cluster: Backend, seq: int) -> None:
+        """Read all commands around `seq` once many were asked for. An import's are adjacent."""
         number = (seq - 1) // _BLOCK_COMMANDS
-        block = cluster, number
-        if block in self._blocks_read:
-            return  # The command is newer, or did not fit in the response.
-        self._misses[block] += 1
-        follows_busy_block = (cluster, number - 1) in self._blocks_read
-        if follows_busy_block or self._misses[block] == _MISSES_BEFORE_BLOCK:
-            self._blocks_read.add(block)
+        self._misses[cluster, number] += 1
+        if self._misses[cluster, number] == _MISSES_BEFORE_BLOCK:
             for command in await commands_after(cluster, number * _BLOCK_COMMANDS, _BLOCK_COMMANDS):
                 self._known[cluster, command.seq] = sender_of(command)
 
@@ -78,3 +77,10 @@ class Senders:
                 if sender.undone_import == import_id:
                     return True
         return False
+
+
+async def _read_sender(backend: Backend, entry: LedgerEntry) -> Sender:
+    command = await read_command(backend.cluster_of(entry.sku), entry.seq)
+    if command is None:
+        raise history_changed()
+    return sender_of(command)

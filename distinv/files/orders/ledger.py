@@ -10,16 +10,17 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import AsyncIterator, Collection, Iterable
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import partial
 from hashlib import sha256
+from itertools import compress
 from typing import Any, NamedTuple
 
 from distinv.api import paging, query_builders
 from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
 from distinv.api.history.commands import PastCommand
-from distinv.api.history.entries import ledger_as_booked
+from distinv.api.history.entries import ledger_as_booked, search_each
 from distinv.api.history.features import Feature, supports
 from distinv.api.history.names import SALE_ENTRY_KINDS
 from distinv.api.history.reading import (
@@ -41,7 +42,7 @@ from distinv.files.orders.reversals import Chains, DatedLine, Movement, Movement
 from distinv.inventory.protocol.commands import Metadata
 from distinv.inventory.protocol.reasons import RETURNED, meaning_of
 from distinv.inventory.protocol.rules import LIMITS, is_text
-from distinv.model import LedgerEntry, Page, Reservation
+from distinv.model import LedgerEntry, Reservation
 
 LOOKUPS_PER_PAGE = 50
 """Number of lookups by reference that take about as long as reading a full page of the ledger."""
@@ -49,6 +50,8 @@ _NUMBER = re.compile(r"(?P<prefix>#?)(?P<digits>[0-9]+)(?P<suffix>(?:\.0)?)")
 """Matches a reference in the forms between which spreadsheets and other programs convert."""
 _RECENT_ENTRIES = 200
 _FORMS_MAX = 3
+_REFERENCES_MAX = 500
+"""Number of references whose raw entries or commands are in memory at once."""
 _PARCELS_US = 90 * 86_400 * 10**6
 """The longest time that is expected between two parcels of an order without a reservation."""
 _OPEN = ("waiting", "held", "committed")
@@ -124,7 +127,7 @@ class OrderLedger:
             if self.move is not None:
                 self._begins_us = self.move.time_us
         # In this sequence, a reservation that is fulfilled meanwhile is not missed by both.
-        await self._load_reservations(references)
+        await self._load_reservations(backend, references)
         await self._load_entries(references, command_count=oldest.as_of - oldest.archived_to)
         await self.load_reversals(self._possibly_reversed())
 
@@ -156,7 +159,7 @@ class OrderLedger:
         """Scan the ledger if that is cheaper than looking up each reference."""
         pages_left = len(references) // LOOKUPS_PER_PAGE
         if pages_left and command_count <= pages_left * LIMITS.page_rows:
-            async for page in self._pages(ledger_as_booked):
+            async for page in paging.pages(self._backend, ledger_as_booked):
                 await self._add([entry for entry in page if entry.reference in references])
                 if page.next is None:
                     await self._load_undos()
@@ -166,15 +169,17 @@ class OrderLedger:
                     break  # The commands have so many entries that lookups are cheaper after all.
         await self.refresh(references)
 
-    async def _load_reservations(self, references: Collection[str], **filters: str) -> None:
+    async def _load_reservations(
+        self, backend: Backend, references: Collection[str], **filters: str
+    ) -> None:
         """Read the orders' open reservations, whose units an import must not sell as well."""
         # With an archive, all states are read, because an ended reservation reveals old parcels.
         states = [None] if self.has_archive else _OPEN
-        listing = query_builders.list_reservations
+        listing: Any = query_builders.list_reservations
         for state in states:
-            if state == "waiting" and not supports(self._backend, Feature.BACKORDERS):
+            if state == "waiting" and not supports(backend, Feature.BACKORDERS):
                 continue
-            async for page in self._pages(listing, state=state, **filters):
+            async for page in paging.pages(backend, partial(listing, state=state, **filters)):
                 for reservation in page:
                     if reservation.reference in references:
                         by_id = self.reservations.setdefault(reservation.reference, {})
@@ -184,8 +189,10 @@ class OrderLedger:
         """Find the reversals, under any reference, of the sales with these seqs and SKUs."""
         # One search per item is enough, from its earliest sale on.
         earliest = {sku: seq for seq, sku in sorted(sales, reverse=True)}
-        for sku, since in earliest.items():
-            await self._read_reversals(sku=sku, since=max(since, self._archived_to + 1))
+        first_seq = self._archived_to + 1
+        await self._read_reversals(
+            [{"sku": sku, "since": max(since, first_seq)} for sku, since in earliest.items()]
+        )
         await self._load_undos()
 
     async def _load_undos(self) -> None:
@@ -194,62 +201,74 @@ class OrderLedger:
             return  # Partitions have no undo.
         undone = self._chains.undone_imports
         while self._imports:
-            import_id = self._imports.pop()
-            if import_id and (import_id in undone or await self._senders.has_undo(import_id)):
-                undone.add(import_id)
-                await self._read_undo(import_id)
+            found = sorted(self._imports - {""})
+            self._imports.clear()
+            unchecked = [import_id for import_id in found if import_id not in undone]
+            undone.update(compress(unchecked, await self._backend.run_each(_has_undo, unchecked)))
+            for import_id in found:
+                if import_id in undone:
+                    await self._read_undo(import_id)
 
     async def _read_undo(self, import_id: str) -> None:
         """Read what an undo has booked since the last call. Each refreshed order asks again."""
         after = self._undos_read_to.get(import_id)
         last_seq = await latest_seq(self._backend)
         since = None if after is None else after + 1
-        await self._read_reversals(reference=undo_reference(import_id), since=since)
+        await self._read_reversals([{"reference": undo_reference(import_id), "since": since}])
         self._undos_read_to[import_id] = last_seq
 
-    async def _read_reversals(self, **filters: Any) -> None:
+    async def _read_reversals(self, searches: Sequence[Mapping[str, Any]]) -> None:
         """Read the reversals among some ledger entries from the history, to learn their targets."""
         if self._backend.is_partitioned:
             return
-        async for page in self._pages(ledger_as_booked, **filters):
-            for entry in page:
-                if entry.kind == "reverse" and filters.get("reference") in (None, entry.reference):
-                    await self._read_command(entry.seq)
+        entries = await search_each(self._backend, searches, "reverse")
+        await self._read_commands([entry.seq for entry in entries])
 
     async def refresh(self, references: Iterable[str]) -> None:
         """Read the entries with these references again, because others may have booked more."""
-        for reference in references:
-            if not is_text(reference, LIMITS.reference_chars, 1):
-                continue  # Nothing can be booked under it, and the query would be rejected.
-            if self.reservations.pop(reference, None):
-                await self._load_reservations([reference], reference=reference)
-            self._entries.pop(reference, None)
-            async for page in self._pages(ledger_as_booked, reference=reference):
-                await self._add([entry for entry in page if entry.reference == reference])
+        # Nothing can be booked under an invalid reference, and the query would be rejected.
+        valid = sorted({each for each in references if is_text(each, LIMITS.reference_chars, 1)})
+        for start in range(0, len(valid), _REFERENCES_MAX):
+            part = valid[start : start + _REFERENCES_MAX]
+            reserved = [reference for reference in part if reference in self.reservations]
+            await self._backend.run_each(self._refresh_reservations, reserved)
+            for reference in part:
+                self._entries.pop(reference, None)
+            searches = [{"reference": reference} for reference in part]
+            await self._add(await search_each(self._backend, searches))
         await self._load_undos()
 
-    def _pages(self, listing: Any, **filters: Any) -> AsyncIterator[Page[Any]]:
-        """Read a list page by page, so that a long ledger is never in memory as a whole."""
-        return paging.pages(self._backend, partial(listing, **filters))
+    async def _refresh_reservations(self, backend: Backend, reference: str) -> None:
+        del self.reservations[reference]
+        await self._load_reservations(backend, [reference], reference=reference)
 
-    async def _add(self, entries: Iterable[LedgerEntry]) -> None:
+    async def _add(self, entries: Sequence[LedgerEntry]) -> None:
         """Record the entries that sell, return or cancel an order, and skip all others."""
+        if not self._backend.is_partitioned:
+            await self._read_commands([entry.seq for entry in entries if entry.kind == "reverse"])
+        await self._senders.load(filter(self._needs_sender, entries))
         for entry in entries:
             reference = entry.reference or ""
             if entry.kind == "reverse" and not self._backend.is_partitioned:
-                await self._add_reversals(reference, entry.seq)
+                self._add_reversals(reference, entry.seq)
             elif entry.kind in SALE_ENTRY_KINDS or await self._takes_goods_back(entry):
                 await self._add_line(reference, entry)
             elif entry.kind == "adjust":
                 await self._add_cancellation(reference, entry)
 
-    async def _sender_of(self, entry: LedgerEntry) -> Sender:
-        """Find out whether an import has sent an entry, and remember to look for its undo."""
+    def _needs_sender(self, entry: LedgerEntry) -> bool:
+        """Return whether an import may have sent an entry, and that matters to its order."""
         if not entry.note:
-            return Sender()  # An import leaves no operation without a note.
+            return False  # An import leaves no operation without a note.
         # Releases before 0.3 named the import only in the key if the rows had their own notes.
         # That matters for an undo, which partitions do not have.
-        if self._backend.is_partitioned and not looks_marked(entry.note):
+        if self._backend.is_partitioned:
+            return looks_marked(entry.note)
+        return entry.kind in SALE_ENTRY_KINDS or entry.kind in ("receive", "adjust")
+
+    async def _sender_of(self, entry: LedgerEntry) -> Sender:
+        """Find out whether an import has sent an entry, and remember to look for its undo."""
+        if not self._needs_sender(entry):
             return Sender()
         sender = await self._senders.of(entry)
         self._imports.add(sender.import_id)
@@ -275,10 +294,10 @@ class OrderLedger:
         if mark.is_cancellation:
             self._cancellations.setdefault(reference, set()).add(mark.import_id)
 
-    async def _add_reversals(self, reference: str, seq: int) -> None:
+    def _add_reversals(self, reference: str, seq: int) -> None:
         """Add a command's reversals to an order, once, however many entries they have."""
         movements = self._entries.setdefault(reference, [])
-        for movement in await self._read_command(seq):
+        for movement in self._chains.commands.get(seq, []):
             self._imports.add(movement.import_id)
             if movement.target and movement.reference == reference and movement not in movements:
                 movements.append(movement)
@@ -299,14 +318,24 @@ class OrderLedger:
         if about.occurred_at_us != movements[-1].occurred_us:
             movements[-1].other_times += (DatedLine(level, entry.delta, about.occurred_at_us),)
 
-    async def _read_command(self, seq: int) -> list[Movement]:
-        """Return a command's sales and reversals, and also read the commands that it reverses."""
+    async def _read_commands(self, seqs: Iterable[int]) -> None:
+        """Read the sales and reversals of some commands, and of the commands that they reverse."""
+        known = self._chains.commands
+        while unread := sorted(
+            {seq for seq in seqs if seq > self._archived_to and seq not in known}
+        ):
+            for start in range(0, len(unread), _REFERENCES_MAX):
+                part = unread[start : start + _REFERENCES_MAX]
+                commands = await self._backend.run_each(read_command, part)
+                for seq, command in zip(part, commands, strict=True):
+                    self._add_command(seq, command)
+            # An undo reverses a whole import, most of which may not concern this file.
+            seqs = [each.target for seq in unread for each in known[seq] if each.kind != "undo"]
+
+    def _add_command(self, seq: int, command: PastCommand | None) -> None:
         chains = self._chains
-        if seq in chains.commands or seq <= self._archived_to:
-            return chains.commands.get(seq, [])
         movements: list[Movement] = []
         chains.commands[seq] = movements
-        command = await read_command(self._backend, seq)
         if command is not None:
             sender = sender_of(command)
             self._imports.add(sender.import_id)
@@ -314,11 +343,6 @@ class OrderLedger:
         for movement in movements:
             if movement.target:
                 chains.reversals.setdefault(movement.target, []).append(movement)
-        for movement in movements:
-            # An undo reverses a whole import, most of which may not concern this file.
-            if movement.target and movement.kind != "undo":
-                await self._read_command(movement.target)
-        return movements
 
     # --- results --------------------------------------------------------------------------------
 
@@ -441,6 +465,10 @@ class OrderLedger:
             for line in reservation.fulfilled:
                 units[line.sku, line.location or ""] += line.quantity
         return units
+
+
+async def _has_undo(backend: Backend, import_id: str) -> bool:
+    return await Senders(backend).has_undo(import_id)
 
 
 def _metadata_of(entry: LedgerEntry) -> Metadata:

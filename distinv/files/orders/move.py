@@ -129,30 +129,28 @@ class Move:
         """Read the ledger backwards, until earlier imports show that these references are new."""
         doubtful = [serial for serial in map(_Serial.of, references) if serial.position]
         senders = Senders(backend)
-        listing = partial(query_builders.ledger, newest_first=True, limit=paging.PAGE_ROWS)
-        cursor = None
+        pages = paging.pages(backend, partial(query_builders.ledger, newest_first=True))
         for _ in range(_PAGES_MAX):
             doubtful = [serial for serial in doubtful if not self._is_numbered_later(serial)]
             if not doubtful:
                 return
-            page = await backend.query_page(lambda after: listing(after=after), cursor)
-            for entry in page:
+            page = await anext(pages)
+            # A return can have the number of a sale before the move.
+            sales = [entry for entry in page if entry.kind in SALE_ENTRY_KINDS and entry.reference]
+            marked = [entry for entry in sales if looks_marked(entry.note or "")]
+            await senders.load(marked)
+            for entry in marked:
                 await self._note_number(entry, senders)
-            cursor = page.next
-            if cursor is None:
+            if page.next is None:
                 return
 
     async def _note_number(self, entry: LedgerEntry, senders: Senders) -> None:
-        """Record an entry's number if an import of orders has sold it."""
-        if not entry.reference or not entry.note or not looks_marked(entry.note):
-            return
-        if entry.kind not in SALE_ENTRY_KINDS:
-            return  # A return can have the number of a sale before the move.
+        """Record a sale's number if an import of orders has booked it."""
         sender = await senders.of(entry)
         if not sender.writes_marks:
             return
-        import_id = sender.mark_of(Metadata(note=entry.note), is_sale=True).import_id
-        serial = _Serial.of(entry.reference)
+        import_id = sender.mark_of(Metadata(note=entry.note or ""), is_sale=True).import_id
+        serial = _Serial.of(entry.reference or "")
         by_import = self._runs.setdefault(serial.series, {})
         by_import.setdefault(import_id, _Run()).add(serial.position)
 

@@ -12,9 +12,8 @@ import pytest
 from support.checked_store import intercept
 
 from distinv import InventoryStore, calls
-from distinv.api.backend import backend_of
+from distinv.api.backend import WINDOW, backend_of
 from distinv.api.blocking import run_now
-from distinv.files.booking.importing import IN_FLIGHT_MAX
 
 ORDERS = 250
 
@@ -59,7 +58,7 @@ def test_orders_share_commits_and_are_durable_when_reported(
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("before", [0, 200, 205])
+@pytest.mark.parametrize("before", [0, 180, 185])
 def test_rejected_order_stops_the_import_as_early_as_on_a_cluster(
     store: InventoryStore, tmp_path: Path, before: int
 ) -> None:
@@ -70,9 +69,9 @@ def test_rejected_order_stops_the_import_as_early_as_on_a_cluster(
 
     seq_of_preview = store.seq
     intercept(store, "begin", begin)
-    report = store.import_file(write_orders(tmp_path, "A" * before + "B" + "A" * 20), kind="orders")
+    report = store.import_file(write_orders(tmp_path, "A" * before + "B" + "A" * 60), kind="orders")
     assert report.refused == 1
-    assert report.applied == sold_after_crash(store) == before + IN_FLIGHT_MAX - 1
+    assert report.applied == sold_after_crash(store) == before + WINDOW - 1
 
 
 def buffer_sales(store: InventoryStore) -> int:
