@@ -9,5 +9,6 @@ Unlike a count, a *plain* `set_on_hand` does not keep later paperwork from chang
 An *echo* is the event that repeats such a change at the time of its entry, as an adjustment.
 
 `dating` turns movements into events, `table` keeps them on disk, and `replay` applies them in the
-order of time. `early` handles the events that happened in the archived part of the history.
+order of time. `early` handles the events that happened before the first command that is read, and
+`reach` decides whether the reading must start earlier.
 """

@@ -9,6 +9,8 @@ from __future__ import annotations
 
 from collections import Counter
 
+from distinv.api.backend import Backend
+from distinv.api.history.commands import PastCommand
 from distinv.api.history.events.table import Event
 from distinv.api.history.movements import Movement
 from distinv.inventory.protocol.history import LastCount
@@ -65,3 +67,20 @@ class EarlyEvents:
             return True
         was_counted_before = self._count_before[event.level] is not None
         return was_counted_before and event.time_us == UNKNOWN_TIME
+
+    # --- hooks for a `TrialStart`, which can give way to an earlier one -------------------------
+
+    def note_unread_mistake(self, command: PastCommand, movement: Movement) -> None:
+        """Note that a command corrects one that precedes the start."""
+
+    def note_correction(self, event: Event) -> None:
+        """Note that an event has been corrected."""
+
+    def note_gap(self) -> None:
+        """Note that the events after the start do not explain a level's stock."""
+
+    async def check_entries(self, backend: Backend) -> None:
+        """Check that the commands so far need no earlier start."""
+
+    async def check_levels(self, backend: Backend) -> None:
+        """Check, after the last command, that the stock at the start is known."""
