@@ -1,10 +1,12 @@
-"""The sales of the last four weeks, read from the history."""
+"""The sales of the last four weeks, read from the history once and then kept up to date."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from decimal import Decimal
 from fractions import Fraction
+from itertools import chain
 from typing import NamedTuple
 
 from anyio.lowlevel import checkpoint
@@ -12,8 +14,10 @@ from attrs import frozen
 
 from distinv.api.backend import Backend
 from distinv.api.history import reading
+from distinv.api.history.commands import PastCommand
 from distinv.api.history.features import Feature, supports
 from distinv.api.history.movements import MovementReader, servers_too_old
+from distinv.api.history.positions import Position, has_position, latest_position
 from distinv.api.history.sales import SalesTally
 from distinv.api.history.stock import Moment, earliest_time, seq_at
 from distinv.config import SECOND
@@ -23,6 +27,10 @@ from distinv.model import Item
 
 DAYS = 28
 _DAY_US = 24 * 3600 * SECOND
+_CLOCK_ERROR_US = 60 * SECOND
+"""An estimate of the cluster time may go back this far without causing a new reading."""
+STEP_ITEMS = 100
+"""Number of items to process before other tasks run."""
 
 
 class Sold(NamedTuple):
@@ -55,53 +63,119 @@ class RecentSales:
         return Fraction(max(_DAY_US, self.until_us - since_us), _DAY_US)
 
 
-async def read_sales(backend: Backend, now_us: int) -> RecentSales:
-    """Read the commands of the last four weeks, and let other tasks run after each of them."""
-    last_seq = await reading.latest_seq(backend)
-    if not supports(backend, Feature.LEDGER_FACTS):
-        raise servers_too_old()
-    after_seq, since_us = await _start(backend, now_us)
-    reader = MovementReader(backend, after_seq)
-    tally = SalesTally(after_seq, since_us)
-    put_locations = set()
-    async for commands in reading.command_pages(backend, after_seq, last_seq):
-        for command in commands:
-            movements = await reader.read(command)
-            await count_cancellations_as_sales(backend, command, movements)
-            tally.add(command, movements)
-            for effect in command.effects:
-                if effect.location is not None:
-                    put_locations.add(effect.location.name)
-            await checkpoint()
-    if after_seq:
+class SalesReader:
+    """Reads only the commands since its previous call. Calls must not overlap."""
+
+    def __init__(self) -> None:
+        self._progress: _Progress | None = None
+
+    async def read(self, backend: Backend, now_us: int) -> RecentSales:
+        position = await latest_position(backend)
+        if not supports(backend, Feature.LEDGER_FACTS):
+            raise servers_too_old()
+        progress = self._progress
+        since_us = now_us - DAYS * _DAY_US
+        if progress is not None and await progress.can_continue(backend, now_us):
+            since_us = max(since_us, progress.tally.since_us)
+        else:
+            progress = None
+        after_seq, since_us = await _start(backend, since_us, now_us)
+        if progress is None or progress.needs_after < after_seq:
+            progress = _Progress(backend, position, after_seq, since_us)
+        self._progress = progress
+        progress.tally.advance(after_seq, since_us)
+        await progress.read_to(backend, position, now_us)
+        amounts = await _amounts(progress.tally)
+        return RecentSales(position.seq, since_us, now_us, amounts, progress.opened_us(after_seq))
+
+
+class _Progress:
+    """The commands that have been read. An interruption between two of them loses nothing."""
+
+    def __init__(self, backend: Backend, position: Position, after_seq: int, since_us: int) -> None:
+        self.tally = SalesTally(since_us)
+        self.needs_after = after_seq
+        """The seq after which the history must still be readable."""
+        self._reader = MovementReader(backend, after_seq)
+        self._seq = after_seq
+        self._position = position
+        self._until_us = since_us
+        self._is_within_command = False
+        self._put_at: dict[str, int] = {}
+        """The seq at which each location was last created or edited."""
+        self._stocked: set[str] = set()
+        """The locations that are known to have had stock before the first command."""
+
+    async def can_continue(self, backend: Backend, now_us: int) -> bool:
+        if self._is_within_command or now_us < self._until_us - _CLOCK_ERROR_US:
+            return False
+        return await has_position(backend, self._position)
+
+    async def read_to(self, backend: Backend, position: Position, now_us: int) -> None:
+        self._position = position
+        self._until_us = max(self._until_us, now_us)
+        self._reader.use(backend)  # Each visitor reads with their own credential.
+        async for commands in reading.command_pages(backend, self._seq, position.seq):
+            for command in commands:
+                await self._add(backend, command)
+                await checkpoint()
+        self._seq = max(self._seq, position.seq)
+        await self._reader.find_first_measures(chain.from_iterable(self.tally.sold.values()))
+        self._reader.start_next_range(self._seq)
+        self.needs_after = self._seq
+
+    async def _add(self, backend: Backend, command: PastCommand) -> None:
+        self._is_within_command = True
+        known = len(self._reader.balances)
+        movements = await self._reader.read(command)
+        await count_cancellations_as_sales(backend, command, movements)
+        self.tally.add(command, movements)
+        for balance in self._reader.balances[known:]:
+            if balance.opening:
+                self._stocked.add(balance.location)
+        for effect in command.effects:
+            if effect.location is not None:
+                self._put_at[effect.location.name] = command.seq
+        self._seq = command.seq
+        self._is_within_command = False
+
+    def opened_us(self, after_seq: int) -> dict[str, int]:
+        """Return `RecentSales.opened_us` for the period that follows a seq."""
+        first_moved_us = self.tally.first_moved_us
+        if not after_seq:
+            return {**first_moved_us, "": min(first_moved_us.values(), default=0)}
         # The history does not say whether a location was created or edited, but a new one is empty.
-        new = put_locations - {balance.location for balance in reader.balances if balance.opening}
-        opened_us = {name: at for name, at in tally.first_moved_us.items() if name in new}
-    else:
-        opened_us = {**tally.first_moved_us, "": min(tally.first_moved_us.values(), default=0)}
-    return RecentSales(last_seq, since_us, now_us, await _amounts(reader, tally), opened_us)
+        new = {name for name, seq in self._put_at.items() if seq > after_seq} - self._stocked
+        return {name: at for name, at in first_moved_us.items() if name in new}
 
 
-async def _start(backend: Backend, now_us: int) -> tuple[int, int]:
+async def read_sales(backend: Backend, now_us: int) -> RecentSales:
+    """Read all commands of the last four weeks."""
+    return await SalesReader().read(backend, now_us)
+
+
+async def _start(backend: Backend, since_us: int, now_us: int) -> tuple[int, int]:
     """Return the last seq before the period, and its start. An archive can shorten the period."""
-    since_us = now_us - DAYS * _DAY_US
     try:
         return await seq_at(backend, Moment(max(0, since_us - 1), is_time=True)), since_us
     except InvalidRequest:
+        with suppress(InvalidRequest):  # An earlier visit may have found the archive's end.
+            return await seq_at(backend, Moment(max(0, since_us), is_time=True)), since_us
         # The extra day allows for an estimate of the cluster time that is behind.
         since_us = await earliest_time(backend, now_us + _DAY_US)
         return await seq_at(backend, Moment(since_us, is_time=True)), since_us
 
 
-async def _amounts(reader: MovementReader, tally: SalesTally) -> dict[str, list[Sold]]:
+async def _amounts(tally: SalesTally) -> dict[str, list[Sold]]:
     """Convert the sold units with the scale that they were booked in."""
-    await reader.find_first_measures(balance for sold in tally.sold.values() for balance in sold)
     by_sku: dict[str, list[Sold]] = {}
     for sku, sold in tally.sold.items():
         by_sku[sku] = []
         for balance, units in sold.items():
             assert balance.measure is not None
             unit, scale = balance.measure
-            by_sku[sku].append(Sold(balance.location, unit, Decimal(units).scaleb(-scale)))
-        await checkpoint()
+            if units:
+                by_sku[sku].append(Sold(balance.location, unit, Decimal(units).scaleb(-scale)))
+        if not len(by_sku) % STEP_ITEMS:
+            await checkpoint()
     return by_sku

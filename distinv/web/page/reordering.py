@@ -21,7 +21,7 @@ from distinv.model import datetime_of
 from distinv.web.downloads import while_connected
 from distinv.web.page.listing import ROWS, Row, Table, cooperatively, page_number
 from distinv.web.page.overview import Stock, stock_of
-from distinv.web.page.recent_sales import DAYS, RecentSales, read_sales
+from distinv.web.page.recent_sales import DAYS, STEP_ITEMS, RecentSales, SalesReader
 from distinv.web.page.visit import PageRoute, Visit
 
 _REUSE_US = 300 * SECOND
@@ -41,6 +41,7 @@ class Reordering:
 
     def __init__(self) -> None:
         self._lock = anyio.Lock()
+        self._reader = SalesReader()
         self._latest: RecentSales | None = None
         self._cluster = 0
         """The cluster of `_latest`. A restore changes it, and reuses seqs."""
@@ -99,7 +100,7 @@ class Reordering:
             now_us = visit.clock.now_us()
             latest = self._latest if cluster == self._cluster else None
             if latest is None or latest.seq < needed_seq or now_us - latest.until_us > _REUSE_US:
-                latest = await read_sales(backend_of(visit.client), now_us)
+                latest = await self._reader.read(backend_of(visit.client), now_us)
                 self._latest = latest
                 self._cluster = cluster
             return latest
@@ -110,8 +111,9 @@ async def supplies(copy: StockCopy, sales: RecentSales, location: str) -> list[S
     period = sales.days(location)
     closed = sorted(name for name in copy.locations if not copy.is_sellable(name))
     rows = []
-    for sku in sales.by_sku:
-        await checkpoint()
+    for number, sku in enumerate(sales.by_sku):
+        if not number % STEP_ITEMS:
+            await checkpoint()
         item = copy.items.get(sku)
         if item is None or item.discontinued:
             continue

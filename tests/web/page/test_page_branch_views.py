@@ -86,7 +86,7 @@ async def test_reordering_reads_no_history_for_a_poll_or_the_next_page(client, g
     await get("/ui/reorder")
     await client.purchase({"MUG": 1})
     with monkeypatch.context() as patch:
-        patch.delattr(reordering, "read_sales")
+        patch.delattr(reordering.SalesReader, "read")
         assert (await get("/ui/reorder", if_none_match='W/"old"')).status == 200
         assert (await get("/ui/reorder?page=2")).status == 200
     assert b"<meter" in (await get("/ui/reorder")).body
