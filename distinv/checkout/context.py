@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from attrs import Factory, define, frozen
+from attrs import Factory, define, evolve, frozen
 
 from distinv.api.backend import Backend
 from distinv.api.caller_warnings import warn_caller
@@ -28,6 +28,9 @@ class Shop:
     def backend(self) -> Backend:
         return self.supply.backend
 
+    def using(self, backend: Backend) -> Shop:
+        return evolve(self, supply=evolve(self.supply, backend=backend))
+
 
 @define
 class Context:
@@ -36,8 +39,8 @@ class Context:
     shop: Shop
     statement: Statement
     writer: OrderWriter
-    warnings: set[str] = Factory(set)
-    """The warnings that this attempt and earlier ones have given."""
+    warnings: list[str] = Factory(list)
+    """The warnings of this attempt and earlier ones. A dry run only collects them."""
     errors: list[DistinvError] = Factory(list)
     refused_skus: set[str] = Factory(set)
     """The items whose parcels have an error. Their reservations stay as they are."""
@@ -63,6 +66,8 @@ class Context:
         self.refused_skus.update(line.sku for line in lines)
 
     def warn(self, message: str) -> None:
-        if message not in self.warnings:
-            self.warnings.add(message)
+        if message in self.warnings:
+            return
+        self.warnings.append(message)
+        if not self.writer.is_dry_run:
             warn_caller(f"{self.order.reference}: {message}")

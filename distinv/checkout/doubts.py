@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
+from itertools import compress
 
 from attrs import frozen
 
@@ -147,10 +148,10 @@ async def _check_archived_times(context: Context, unbooked: Sequence[Parcel]) ->
     for line in archived:
         if line.sku not in new_times:
             continue
-        new_us = min(new_times[line.sku])
-        if await is_archived(context.backend, new_us):
-            gaps.append(_Gap(key_of(line), min(stated_times[line.sku]), new_us))
-    await _check_counts_within(context, gaps)
+        for level in context.supply.candidates([line]):  # Units before `since` may lack a location.
+            gaps.append(_Gap(level, min(stated_times[line.sku]), min(new_times[line.sku])))
+    are_hidden = await context.backend.run_each(is_archived, [gap.end_us for gap in gaps])
+    await _check_counts_within(context, list(compress(gaps, are_hidden)))
 
 
 def _is_time_of_last_parcel(context: Context, new_skus: set[str]) -> bool:

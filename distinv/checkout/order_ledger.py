@@ -101,10 +101,13 @@ async def read_ledger(backend: Backend, reference: str, *, with_sales: bool) -> 
     other_seqs = {entry.seq for entry in entries if entry.kind == "ship"} - own_seqs
     reversals = [entry for entry in entries if entry.reverses and entry.reverses not in other_seqs]
     under_other_references = reversal_seqs - {entry.seq for entry in reversals}
-    for seq in sorted(under_other_references):
-        command = await _entries(backend, since=seq, until=seq)
+    for command in await backend.run_each(_entries_at, sorted(under_other_references)):
         reversals += [entry for entry in command if entry.reverses in own_seqs]
     return OrderLedger(sales, reversals)
+
+
+async def _entries_at(backend: Backend, seq: int) -> list[LedgerEntry]:
+    return await _entries(backend, since=seq, until=seq)
 
 
 async def _entries(backend: Backend, **filters: Any) -> list[LedgerEntry]:

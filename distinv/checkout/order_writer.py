@@ -24,9 +24,14 @@ class Overtaken(Exception):
     """The order may have changed since it was read."""
 
 
+class NeedsCommand(Exception):
+    """A dry run has found something to change."""
+
+
 class OrderWriter:
-    def __init__(self, backend: Backend, order: Order) -> None:
+    def __init__(self, backend: Backend, order: Order, *, is_dry_run: bool = False) -> None:
         self._backend = backend
+        self.is_dry_run = is_dry_run
         self.order = order
         """The order after the last command. Its receipt saves reading a long order again."""
         self.last_seq = 0
@@ -80,6 +85,8 @@ class OrderWriter:
 
     async def _send_if_unchanged(self, operations: Operations) -> Receipt:
         """Send a command under the conditions of invariant 1."""
+        if self.is_dry_run:
+            raise NeedsCommand
         if self.order.has_unread_ids:
             await self._check_unchanged()
         fence = [calls.amend(row, row.lines, if_version=row.version) for row in self.order.open]

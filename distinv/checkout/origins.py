@@ -53,6 +53,9 @@ def _fixed_units(order: Order, ordered: Basket) -> Basket:
 async def at_counted_levels(supply: Supply, parcel: Parcel) -> Parcel:
     """Locate the lines that left before a count, or raise InvalidRequest if that is a guess."""
     counted = await _counted_since(supply, parcel)
+    counted_skus = {sku for sku, _ in counted}
+    keys = supply.candidates(of_items(parcel.lines, counted_skus))
+    uncounted = await supply.levels(key for key in keys if key not in counted)
     lines = []
     for line in parcel.lines:
         candidates = supply.candidates([line])
@@ -60,8 +63,7 @@ async def at_counted_levels(supply: Supply, parcel: Parcel) -> Parcel:
         if not origins:
             lines.append(line)
             continue
-        uncounted = await supply.levels(key for key in candidates if key not in counted)
-        for level in uncounted.values():
+        for level in [uncounted[key] for key in candidates if key not in counted]:
             if level.on_hand or level.shortfall:
                 raise InvalidRequest(
                     f"{line.sku!r} was not reserved, and may have left {origins[0]!r}, which "

@@ -9,6 +9,7 @@ from weakref import WeakKeyDictionary
 from distinv.api import query_builders
 from distinv.api.backend import Backend
 from distinv.checkout.baskets import Basket, includes
+from distinv.checkout.statements import Statement
 from distinv.checkout.supply import LevelKey, Supply, free_units, key_of
 from distinv.model import Cursor, Level, Line, Reservation
 
@@ -30,19 +31,30 @@ _scans: WeakKeyDictionary[Backend, dict[LevelKey, _Scan]] = WeakKeyDictionary()
 
 
 def ready(
-    supply: Supply, backorders: Sequence[Reservation], levels: Mapping[LevelKey, Level]
+    supply: Supply,
+    backorders: Sequence[Reservation],
+    levels: Mapping[LevelKey, Level],
+    reports: Mapping[str, Statement],
 ) -> list[Reservation]:
-    """Given all backorders, oldest first, return those for which goods may be reserved."""
+    """Given all backorders, oldest first, return the reported ones that may get goods."""
     units_left = {key: free_units(level) for key, level in levels.items()}
+    shortened: set[LevelKey] = set()  # An older backorder may leave these queues.
     found = []
     for backorder in backorders:
         lacking = []
         for line in backorder.lines:
             units_left[key_of(line)] -= line.quantity
             if units_left[key_of(line)] < 0:
-                lacking.append(Line(line.sku, line.quantity))
-        has_goods_elsewhere = any(levels[key].available for key in supply.candidates(lacking))
-        if not lacking or has_goods_elsewhere:
+                lacking.append(line)
+        report = reports.get(backorder.reference or "")
+        if report is None:
+            continue
+        flexible_skus = {line.sku for line in report.lines or () if not line.location}
+        for line in lacking:
+            others = supply.candidates([Line(line.sku, line.quantity)])
+            if line.sku in flexible_skus and any(levels[key].available for key in others):
+                shortened.add(key_of(line))
+        if not lacking or any(key_of(line) in shortened for line in lacking):
             found.append(backorder)
     return found
 
@@ -58,12 +70,16 @@ async def have_all_arrived(supply: Supply, backorder: Reservation, lines: Basket
 async def arrived(supply: Supply, backorder: Reservation) -> Basket:
     """Return the units that are there for a backorder, once all older ones are served."""
     levels = await supply.levels(map(key_of, backorder.lines))
-    lines = []
-    for line in backorder.lines:
-        units = await _units_for(supply.backend, levels[key_of(line)], backorder.id, line.quantity)
-        if units > 0:
-            lines.append(Line(line.sku, units, line.location))
-    return tuple(lines)
+
+    async def arrived_units(backend: Backend, line: Line) -> int:
+        return await _units_for(backend, levels[key_of(line)], backorder.id, line.quantity)
+
+    found = await supply.backend.run_each(arrived_units, backorder.lines)
+    return tuple(
+        Line(line.sku, units, line.location)
+        for line, units in zip(backorder.lines, found, strict=True)
+        if units > 0
+    )
 
 
 async def _units_for(backend: Backend, level: Level, backorder_id: int, wanted: int) -> int:

@@ -1,4 +1,9 @@
-"""One run of the reconciler, which asks the shop about its orders and settles them."""
+"""One run of the reconciler, which asks the shop about its orders and settles them.
+
+Most orders are right already. The listing shows that for those without shipments, and dry runs show
+it for the others, a window at a time. The remaining orders compete for goods, so they are read
+again and corrected one after another.
+"""
 
 from __future__ import annotations
 
@@ -10,13 +15,13 @@ from typing import TypeAlias
 from attrs import frozen
 
 from distinv.api import paging
-from distinv.api.backend import Backend
+from distinv.api.backend import WINDOW, Backend
 from distinv.api.memos import WithMemo, list_with_memos
 from distinv.checkout import doubts, queues
 from distinv.checkout.baskets import is_matched_by, unlocated
 from distinv.checkout.context import Shop
 from distinv.checkout.orders import lines_of
-from distinv.checkout.settlement import Settlement
+from distinv.checkout.settlement import DryRun, Settlement
 from distinv.checkout.statements import OrderStatus, Statement, report_of
 from distinv.errors import OutcomeUnknown, StaleVersion, Unavailable
 from distinv.model import Reservation, ReservationState
@@ -38,6 +43,12 @@ class OpenOrders:
     @property
     def reservations(self) -> list[Reservation]:
         return [row.reservation for rows in self.orders.values() for row in rows]
+
+    def rows_of(self, number: str) -> list[WithMemo]:
+        return self.orders.get(number, [])
+
+    def is_waiting(self, number: str) -> bool:
+        return any(row.reservation.state == "waiting" for row in self.rows_of(number))
 
 
 async def list_open_orders(backend: Backend, prefix: str) -> OpenOrders:
@@ -70,6 +81,8 @@ class Reconciliation:
         self._ask = ask
         self._grace_us = grace_us
         self._settlements: dict[str, Settlement] = {}
+        self._unchecked: dict[str, Statement] = {}
+        """The reports that wait for the window to fill, by order number."""
         self._to_reserve: list[str] = []
         self._preorders: dict[str, Statement] = {}
         """The reports of the orders that are right but wait for goods, by reference."""
@@ -79,9 +92,7 @@ class Reconciliation:
         """Settle the open and the named orders, and return those whose stock has changed."""
         listed = await list_open_orders(self._shop.backend, self._prefix)
         try:
-            for number in dict.fromkeys([*listed.orders, *named]):
-                with self._working_on(number):
-                    await self._ask_and_ship(number, listed)
+            await self._ask_and_ship([*listed.orders, *named], listed)
             for number in self._to_reserve:  # Invariant 12.
                 with self._working_on(number):
                     await self._settlements[number].run()
@@ -97,17 +108,68 @@ class Reconciliation:
             )
         return self._corrected()
 
-    async def _ask_and_ship(self, number: str, listed: OpenOrders) -> None:
-        """Do everything for an order that needs no new goods, and note what is left to do."""
+    async def _ask_and_ship(self, numbers: list[str], listed: OpenOrders) -> None:
+        try:
+            for number in dict.fromkeys(numbers):
+                with self._working_on(number):
+                    await self._ask_about(number, listed)
+                if len(self._unchecked) == WINDOW:
+                    await self._check_and_ship(listed)
+        except _Outage:
+            # Reports are left only if the error came from the shop, which may use another cluster.
+            await self._check_and_ship(listed)
+            raise
+        await self._check_and_ship(listed)
+
+    async def _ask_about(self, number: str, listed: OpenOrders) -> None:
         report = await self._report_of(number, listed.read_at)
         if report is None:
             return
-        rows = listed.orders.get(number, [])
-        if _agrees(report, rows):
-            if any(row.reservation.state == "waiting" for row in rows):
-                self._preorders[self._prefix + number] = report
-            return
-        settlement = self._begin(number, report)
+        if _agrees(report, listed.rows_of(number)):
+            self._note_if_waiting(number, report, listed)
+        else:
+            self._settlement_of(number, report)
+            self._unchecked[number] = report
+
+    def _note_if_waiting(self, number: str, report: Statement, listed: OpenOrders) -> None:
+        if listed.is_waiting(number):
+            self._preorders[self._prefix + number] = report
+
+    async def _check_and_ship(self, listed: OpenOrders) -> None:
+        reports = self._unchecked
+        self._unchecked = {}
+        doubtful = [
+            number for number in reports if not _differs(reports[number], listed.rows_of(number))
+        ]
+        outcomes: dict[str, DryRun | None] = {}
+        if len(doubtful) > 1:  # A single dry run would save no round trip.
+            with self._working_on(doubtful[0]):
+                found = await self._shop.backend.run_each(partial(self._dry_run, listed), doubtful)
+                outcomes = dict(zip(doubtful, found, strict=True))
+        for number, report in reports.items():
+            outcome = outcomes.get(number)
+            with self._working_on(number):
+                if outcome is None:
+                    await self._ship(number, report)
+                else:
+                    self._settlements[number].accept(outcome)
+                    self._note_if_waiting(number, report, listed)
+
+    async def _dry_run(self, listed: OpenOrders, backend: Backend, number: str) -> DryRun | None:
+        """Return the outcome for an order, or None if the order needs a real run."""
+        try:
+            outcome = await self._settlements[number].dry_run(backend)
+        except Unavailable:
+            raise
+        except Exception:  # Usually NeedsCommand. The real run reports any other error.
+            return None
+        if outcome.error is not None and listed.is_waiting(number):
+            return None  # A refused line must not keep the other items from their goods.
+        return outcome
+
+    async def _ship(self, number: str, report: Statement) -> None:
+        """Do everything for an order that needs no new goods, and note what is left to do."""
+        settlement = self._settlements[number]
         if not report.is_placed:
             await settlement.run()
             return
@@ -132,7 +194,7 @@ class Reconciliation:
             if report is not None:
                 number = reference.removeprefix(self._prefix)
                 with self._working_on(number):
-                    await self._begin(number, report).run()
+                    await self._settlement_of(number, report).run()
 
     async def _review_levels(self, listed: OpenOrders) -> None:
         """Read the levels of the open orders once, to find both shortfalls and arrivals."""
@@ -144,10 +206,11 @@ class Reconciliation:
         lines = lines_of(listed.reservations) + waiting + unlocated(waiting)
         levels = await supply.levels(supply.candidates(lines))
         doubts.warn_of_short_orders(listed.reservations, levels)
-        await self._serve_preorders(queues.ready(supply, backorders, levels))
+        await self._serve_preorders(queues.ready(supply, backorders, levels, self._preorders))
 
-    def _begin(self, number: str, report: Statement) -> Settlement:
-        self._settlements[number] = Settlement(self._shop, self._prefix + number, report)
+    def _settlement_of(self, number: str, report: Statement) -> Settlement:
+        if number not in self._settlements:
+            self._settlements[number] = Settlement(self._shop, self._prefix + number, report)
         return self._settlements[number]
 
     def _corrected(self) -> list[str]:
@@ -168,6 +231,16 @@ class Reconciliation:
             self._errors.append(error)
             if isinstance(error, Unavailable | OutcomeUnknown):
                 raise _Outage from error
+
+
+def _differs(report: Statement, rows: list[WithMemo]) -> bool:
+    """Return whether the listing alone suggests a correction, so that a dry run would be wasted."""
+    if not rows:
+        return report.is_placed and not report.parcels
+    if report.is_placed:
+        return False
+    is_shipped = bool(report.lines)
+    return is_shipped or report.grace_from_us is None
 
 
 def _agrees(report: Statement, rows: list[WithMemo]) -> bool:

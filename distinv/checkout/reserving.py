@@ -77,6 +77,8 @@ async def _target_of(context: Context, reservation: Reservation, wanted: Basket)
         # The shop is about to charge for goods that it takes to be there.
         arrived = await queues.arrived(context.supply, reservation)
         return _Target(reservation, common(arrived, wanted), is_committed=True)
+    if context.writer.is_dry_run:
+        return _Target(reservation, lines, is_committed=False)
     has_goods = await queues.have_all_arrived(context.supply, reservation, lines)
     return _Target(reservation, lines, is_committed=has_goods)
 
@@ -141,7 +143,7 @@ async def _preorder(
 
 async def _take_goods_at_other_locations(context: Context, wanted: Basket) -> None:
     supply = context.supply
-    if len(supply.locations) < 2:
+    if len(supply.locations) < 2 or context.writer.is_dry_run:
         return
     for backorder, movable in movable_backorders(context.order, wanted):
         if await supply.available(unlocated(movable)):  # This is cheaper than reading the queue.

@@ -32,8 +32,9 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
-from attrs import evolve
+from attrs import evolve, frozen
 
+from distinv.api.backend import Backend
 from distinv.api.history.reading import read_command
 from distinv.checkout import doubts, repeats, reserving, shipping
 from distinv.checkout.baskets import includes, is_matched_by, unlocated
@@ -46,12 +47,22 @@ from distinv.checkout.statements import Parcel, Statement
 from distinv.errors import Refused, ReservationClosed, StaleVersion
 
 
-class Settlement:
-    """Both public methods raise StaleVersion if a report is outdated."""
+@frozen
+class DryRun:
+    """The outcome of a settlement that needs no command."""
 
-    def __init__(self, shop: Shop, reference: str, statement: Statement) -> None:
+    warnings: list[str]
+    error: Refused | None = None
+
+
+class Settlement:
+    """`book_parcels` and `run` raise StaleVersion if a report is outdated."""
+
+    def __init__(
+        self, shop: Shop, reference: str, statement: Statement, *, is_dry_run: bool = False
+    ) -> None:
         self._statement = statement
-        self._writer = OrderWriter(shop.backend, Order(reference))
+        self._writer = OrderWriter(shop.backend, Order(reference), is_dry_run=is_dry_run)
         self._context = Context(shop, statement, self._writer)
         self._has_shipped = False
         self._is_in_grace = False
@@ -63,6 +74,27 @@ class Settlement:
     @property
     def has_changed_stock(self) -> bool:
         return self._writer.has_changed_stock
+
+    async def dry_run(self, backend: Backend) -> DryRun:
+        """Return the outcome that `run` would have, or raise NeedsCommand at its first command.
+
+        A dry run does not look for the goods of backorders. `queues.ready` finds those of all
+        orders at once.
+        """
+        shop = self._context.shop.using(backend)
+        copy = Settlement(shop, self.order.reference, self._statement, is_dry_run=True)
+        try:
+            await copy.run()
+        except Refused as error:
+            return DryRun(copy._context.warnings, error)
+        return DryRun(copy._context.warnings)
+
+    def accept(self, outcome: DryRun) -> None:
+        """Give the warnings of a dry run, which a later `run` omits, and raise its error."""
+        for message in outcome.warnings:
+            self._context.warn(message)
+        if outcome.error is not None:
+            raise outcome.error
 
     async def book_parcels(self) -> None:
         """Do the first half of `run` in advance."""

@@ -9,7 +9,7 @@ from attrs import frozen
 
 from distinv.api import paging, query_builders
 from distinv.api.backend import Backend
-from distinv.checkout.baskets import Basket
+from distinv.checkout.baskets import Basket, joined
 from distinv.errors import InvalidRequest
 from distinv.model import Level, Line
 
@@ -24,18 +24,21 @@ class Supply:
 
     async def available(self, lines: Basket, safety_stock: int = 0) -> Basket:
         """Return the part of some lines that is available, with its locations."""
-        located = []
-        for line in lines:
+
+        async def available_part(backend: Backend, line: Line) -> Basket:
+            located = []
             rest = line.quantity
             for sku, location in self.candidates([line]):
                 query = query_builders.available(sku, locations=[location], keep=safety_stock)
-                share = min(rest, await self.backend.query_fully(query))
+                share = min(rest, await backend.query_fully(query))
                 if share:
                     located.append(Line(sku, share, location))
                 rest -= share
                 if not rest:
                     break
-        return tuple(located)
+            return tuple(located)
+
+        return joined(await self.backend.run_each(available_part, lines))
 
     def at_first_location(self, lines: Basket) -> Basket:
         if not self.locations and not all(line.location for line in lines):

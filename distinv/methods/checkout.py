@@ -128,6 +128,7 @@ class Checkout:
         An order is open if it has reserved goods or waits for goods. Several reconcilers may run at
         once. An answer is discarded if the order has changed since the run began. An order that
         needs no correction costs no query of its own, or about three if it has shipped something.
+        A client checks 50 such orders at once, but calls `status_of` for one order at a time.
         The grace period is measured by this machine's clock, and does not delay a parcel.
 
         All parcels are booked first, with their exact times and whatever the stock. Anything that
