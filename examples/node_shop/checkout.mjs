@@ -1,6 +1,7 @@
 import { findOrder, openAndRecentOrders, saveOrder, withLock } from "./orders.mjs"
 import { charge } from "./payments.mjs"
 import { checkoutUrl, headers, since } from "./settings.mjs"
+import { runInStages } from "./window.mjs"
 
 async function request(url, options) {
   const response = await fetch(url, { ...options, headers, signal: AbortSignal.timeout(30_000) })
@@ -24,10 +25,10 @@ export const pay = (number, basket, card) => withLock(number, async () => {
 
 export async function reconcile(onError) {
   const { version, orders } = await request(checkoutUrl) // Read this before any order.
-  const numbers = new Set([...(await openAndRecentOrders()), ...orders.map((open) => open.order)])
-  for (const number of numbers) {
+  const { finished, open } = await openAndRecentOrders() // Book parcels before reserving.
+  await runInStages([finished, open, orders.map((listed) => listed.order)], async (number) => {
     const order = await withLock(number, () => findOrder(number)) // This waits for `pay`.
     const status = order ?? { state: "cancelled" }
     await put(number, { ...status, if_version: version, grace: 0 }).catch(onError)
-  }
+  })
 }

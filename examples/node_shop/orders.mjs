@@ -29,7 +29,6 @@ export async function saveOrder(number, order) {
   rows = changed
 }
 
-/** Shipped orders come first, so that no open order reserves goods that have left. */
 export async function openAndRecentOrders() {
   const finished = []
   const open = []
@@ -37,5 +36,5 @@ export async function openAndRecentOrders() {
     if (order.state === "placed") open.push(number)
     else if (changedAt > Date.now() - DAY_MS) finished.push(number)
   }
-  return [...finished, ...open]
+  return { finished, open }
 }

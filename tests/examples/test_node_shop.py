@@ -1,5 +1,6 @@
 """The Node example, against `distinv web` and real servers."""
 
+import json
 import os
 import shutil
 import subprocess
@@ -49,6 +50,34 @@ def test_node_checkout_and_reconciler_take_at_most_30_lines():
     lines = (SHOP / "checkout.mjs").read_text("utf-8").splitlines()
     assert len([line for line in lines if line.strip()]) <= 30
     assert max(map(len, lines)) <= 100
+
+
+RECONCILE_WITH_FAKE_FETCH = """
+const running = []
+const seen = []
+globalThis.fetch = async (url, { body }) => {
+  if (!body) return Response.json({ version: 1, orders: [{ order: "0" }, { order: "1" }] })
+  running.push(JSON.parse(body).state)
+  seen.push([...running])
+  await new Promise(setImmediate)
+  running.shift()
+  return Response.json({})
+}
+const { saveOrder } = await import(`${process.argv[1]}/orders.mjs`)
+const { reconcile } = await import(`${process.argv[1]}/checkout.mjs`)
+for (let n = 0; n < 80; n++) await saveOrder(`${n}`, { state: n % 2 ? "shipped" : "placed" })
+await reconcile((error) => { throw error })
+console.log(JSON.stringify(seen))
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(not shutil.which("node"), reason="node is not installed")
+def test_node_reconciler_sends_a_window_of_requests_and_finishes_parcels_first(tmp_path):
+    command = ["node", "--input-type=module", "-e", RECONCILE_WITH_FAKE_FETCH, SHOP.as_uri()]
+    under_way = json.loads(subprocess.check_output(command, cwd=tmp_path))
+    assert max(map(len, under_way)) == 16
+    assert list(map(set, under_way)) == [{"shipped"}] * 40 + [{"placed"}] * 40
 
 
 @pytest.mark.slow
