@@ -107,3 +107,11 @@ def test_window_that_never_left_needs_no_person_after_an_archive(shop, till):
     till.connection.is_up = True
     assert till.sync()
     assert shop.on_hand() == 100
+
+
+def test_backlog_of_a_restarted_till_costs_two_requests_per_receipt(till):
+    sell_mugs(till, 20)
+    till.restart()
+    till.connection.requests = 0
+    assert till.sync()
+    assert till.connection.requests <= 2 * 20 + 15
