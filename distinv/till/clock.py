@@ -176,7 +176,14 @@ def _date_stamp(stamp: Stamp, now: Stamp) -> Dating:
     if not is_possible(by_new_offset_us):
         return Dating(outage.nearest(by_old_offset_us), outage)
     time_us = outage.nearest(by_new_offset_us)
-    if step_us is not None or abs(by_new_offset_us - by_old_offset_us) <= _TOLERANCE_US:
+    if step_us is not None:
+        # The uptime stops in a paused virtual machine, which makes a receipt seem more recent.
+        by_wall_clock = filter(is_possible, [by_old_offset_us, by_new_offset_us - step_us])
+        earliest_us = outage.nearest(min(by_wall_clock, default=time_us))
+        if earliest_us < time_us - _TOLERANCE_US:
+            return Dating(time_us, Period(earliest_us, time_us))
+        return Dating(time_us)
+    if abs(by_new_offset_us - by_old_offset_us) <= _TOLERANCE_US:
         return Dating(time_us)
     if now.booted_us is None:  # A given clock is taken to be steady, unless there is evidence.
         was_wrong_at_start = stamp.run == now.run and not is_possible(by_old_offset_us)

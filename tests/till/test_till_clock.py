@@ -50,7 +50,7 @@ def till(shop, monkeypatch):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("ahead", [-700 * DAY, -13 * HOUR, DAY])
+@pytest.mark.parametrize("ahead", [-700 * DAY, -14 * HOUR, -11 * HOUR, HOUR, DAY])
 @pytest.mark.parametrize("restarts", [False, True])
 def test_receipt_is_dated_by_the_elapsed_time_including_sleep(shop, till, ahead, restarts):
     till.reboot(ahead)
@@ -118,3 +118,25 @@ def test_estimated_time_is_logged(shop, till, caplog):
     till.reboot(0)
     assert till.sync()
     assert caplog.text.count("is an estimate") == 1
+
+
+@pytest.mark.parametrize(("before", "after"), [(0, 0), (0, -3 * HOUR), (DAY, DAY)])
+def test_sale_before_a_pause_is_not_subtracted_from_a_count(shop, till, monkeypatch, before, after):
+    till.reboot(before)
+    till.sell(1, {"MUG": 3, "VASE": 1})
+    shop.wait(HOUR)
+    shop.count("MUG", 7)
+    shop.wait(2 * HOUR)
+    monkeypatch.setattr(clock, "monotonic_us", lambda: till.awake_us() - 3 * HOUR * SECOND)
+    till.ahead = after
+    assert not till.sync()
+    assert till.waiting() == {"1": ("person", {"MUG": 3})}
+    assert (shop.net(), shop.net("VASE")) == (7, 9)
+
+
+def test_slow_clock_that_could_have_been_a_pause_needs_a_person_after_a_count(shop, till):
+    till.reboot(-13 * HOUR)
+    till.sell(1, {"MUG": 3})
+    till.ahead = 0
+    assert not till.sync()
+    assert till.waiting() == {"1": ("person", {"MUG": 3})}
