@@ -15,11 +15,20 @@ from distinv.model import Cursor, Page
 
 T = TypeVar("T")
 
+_ROWS_UNDER_WAY = 4 * PAGE_ROWS
+"""The most entries that concurrent searches request, so that their replies fit a slow line."""
+
+
+def page_rows_for(searches: int) -> int:
+    """Return the size of the ledger pages for a number of searches that share `run_each`."""
+    return min(PAGE_ROWS, _ROWS_UNDER_WAY // min(searches, WINDOW))
+
 
 @frozen
 class _Position(Generic[T]):
     """The place at which one list continues."""
 
+    number: int
     build: Callable[..., PreparedQuery[Page[T]]]
     after: Cursor | None = None
     ends: Ends = Factory(dict)
@@ -27,25 +36,26 @@ class _Position(Generic[T]):
 
 def rows_of_each(
     backend: Backend, builds: Iterable[Callable[..., PreparedQuery[Page[T]]]]
-) -> AsyncStream[T]:
+) -> AsyncStream[tuple[int, T]]:
     """Like `paging.rows` for several lists. Their rows are interleaved, but each keeps its order.
 
-    The queries under way share the rows of one page, because a window of full pages would time out
-    on a slow line.
+    Each row comes with the index of its list. The pages grow as the shorter lists end.
     """
-    unfinished = [_Position(build) for build in builds]
+    unfinished = [_Position(number, build) for number, build in enumerate(builds)]
 
-    async def more() -> list[T] | None:
+    async def more() -> list[tuple[int, T]] | None:
         if not unfinished:
             return None
         positions = unfinished[:WINDOW]
-        read = partial(_read_page, limit=PAGE_ROWS // len(positions))
+        read = partial(_read_page, limit=page_rows_for(len(positions)))
         pages: list[Page[T]] = await backend.run_each(read, positions)
         del unfinished[:WINDOW]
+        rows = []
         for position, page in zip(positions, pages, strict=True):
+            rows += [(position.number, row) for row in page]
             if page.next is not None:
                 unfinished.append(evolve(position, after=page.next))
-        return [row for page in pages for row in page]
+        return rows
 
     return AsyncStream(more)
 

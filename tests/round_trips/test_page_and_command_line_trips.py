@@ -73,7 +73,7 @@ async def test_queued_booking_looks_for_counts_in_a_busy_ledger_and_many_stockta
 
 
 async def test_rows_of_each_returns_every_row_once_and_a_page_at_a_time(monkeypatch):
-    monkeypatch.setattr(many_lists, "PAGE_ROWS", 100)
+    monkeypatch.setattr(many_lists, "_ROWS_UNDER_WAY", 100)
     async with stocked(60) as (_, client, skus):
         for start in range(0, 60, 10):
             await client.ship(dict.fromkeys(skus[start:], 1))
@@ -81,7 +81,7 @@ async def test_rows_of_each_returns_every_row_once_and_a_page_at_a_time(monkeypa
         rows = many_lists.rows_of_each(backend_of(client), ledgers)
         batches = [[first, *rows.take_ready()] async for first in rows]
         expected = [entry for sku in skus for entry in await client.ledger(sku=sku)]
-    found = [entry for batch in batches for entry in batch]
+    found = [entry for batch in batches for _, entry in batch]
     assert sorted(found, key=lambda entry: entry.sku) == expected
     assert max(map(len, batches)) <= 100
 

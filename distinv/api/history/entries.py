@@ -11,15 +11,13 @@ from msgspec.structs import replace
 
 from distinv.api import paging, query_builders
 from distinv.api.arguments import Timeout
-from distinv.api.backend import WINDOW, Backend
+from distinv.api.backend import Backend
+from distinv.api.many_lists import rows_of_each
 from distinv.api.query_builders import PreparedQuery
 from distinv.api.values import ledger_entries_of
 from distinv.errors import InvalidRequest, VersionMismatch
 from distinv.inventory.protocol.queries import EntryKey, FormerUnitsQuery, LedgerPage, Measure
-from distinv.model import Cursor, Item, LedgerEntry, Page
-
-_ROWS_UNDER_WAY = 4 * paging.PAGE_ROWS
-"""The most entries that concurrent searches request, so that their replies fit a slow line."""
+from distinv.model import Item, LedgerEntry, Page
 
 
 def ledger_as_booked(**filters: Any) -> PreparedQuery[Page[LedgerEntry]]:
@@ -31,48 +29,20 @@ def ledger_as_booked(**filters: Any) -> PreparedQuery[Page[LedgerEntry]]:
     return replace(query_builders.ledger(**filters), read=read)
 
 
-def page_rows_for(searches: int) -> int:
-    """Return the size of the ledger pages for a number of searches that share `run_each`."""
-    return min(paging.PAGE_ROWS, _ROWS_UNDER_WAY // min(searches, WINDOW))
-
-
-class _Search:
-    """The progress of one search in `search_each`."""
-
-    def __init__(self, filters: Mapping[str, Any], kind: str | None) -> None:
-        self._filters = filters
-        self._kind = kind
-        self._ends: paging.Ends = {}
-        self.cursor: Cursor | None = None
-        self.found: list[LedgerEntry] = []
-
-    async def read_page(self, backend: Backend, limit: int) -> None:
-        listing = partial(ledger_as_booked, limit=limit, **self._filters)
-        page = await backend.query_page(lambda after: listing(after=after), self.cursor, self._ends)
-        self.cursor = page.next
-        reference = self._filters.get("reference")
-        for entry in page:
-            if self._kind in (None, entry.kind) and reference in (None, entry.reference):
-                self.found.append(entry)
-
-
 async def search_each(
     backend: Backend, filters: Sequence[Mapping[str, Any]], kind: str | None = None
 ) -> list[LedgerEntry]:
     """Return the entries of `ledger_as_booked` for each set of filters in turn.
 
-    An inherited reference does not match. The pages grow as the shorter searches end.
+    An inherited reference does not match.
     """
-    searches = [_Search(each, kind) for each in filters]
-    unfinished = searches
-
-    async def advance(backend: Backend, search: _Search) -> None:
-        await search.read_page(backend, page_rows_for(len(unfinished)))
-
-    while unfinished:
-        await backend.run_each(advance, unfinished)
-        unfinished = [search for search in unfinished if search.cursor is not None]
-    return [entry for search in searches for entry in search.found]
+    found: list[list[LedgerEntry]] = [[] for _ in filters]
+    ledgers = [partial(ledger_as_booked, **each) for each in filters]
+    async for number, entry in rows_of_each(backend, ledgers):
+        reference = filters[number].get("reference")
+        if kind in (None, entry.kind) and reference in (None, entry.reference):
+            found[number].append(entry)
+    return [entry for entries in found for entry in entries]
 
 
 async def items_at_booking(

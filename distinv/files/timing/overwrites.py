@@ -17,9 +17,9 @@ from distinv.api import paging, query_builders
 from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
 from distinv.api.history.commands import PastCommand
-from distinv.api.history.entries import page_rows_for
 from distinv.api.history.names import COUNT
 from distinv.api.history.reading import commands_since, reading_cost
+from distinv.api.many_lists import page_rows_for
 from distinv.api.query_builders import PreparedQuery
 from distinv.errors import Unavailable, VersionMismatch
 from distinv.files.checking.preview import Key

@@ -132,7 +132,7 @@ async def _may_be_counted(visit: Visit, booking: Booking) -> bool:
         partial(query_builders.ledger, sku=sold.sku, location=sold.location, since=booking.seq)
         for sold in booking.lines
     ]
-    async for entry in rows_of_each(backend_of(client), ledgers):
+    async for _, entry in rows_of_each(backend_of(client), ledgers):
         if entry.reason == "count" or entry.kind == "apply_count":
             return True
     return False
