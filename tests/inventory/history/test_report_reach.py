@@ -136,3 +136,16 @@ def commands_read(days, paperwork, path):
 def test_report_reads_no_more_in_an_older_shop(paperwork, tmp_path):
     path = tmp_path / "report.csv"
     assert commands_read(50, paperwork, path) == commands_read(150, paperwork, path)
+
+
+def test_report_has_the_partial_correction_of_a_count_before_a_plain_set(tmp_path):
+    with PastStockStore(protocol=NEWEST_PROTOCOL) as shop:
+        shop.receive({"A": 50})
+        count = shop.set_on_hand("A", 40, reason="count", force=True)
+        shop.set_on_hand("A", 30, force=True)
+        shop.reverse(count, {"A": 1}, reason="correction")
+        assert shop.available("A") == 31
+        until = shop.wait(DAY_S)
+        shop.wait(DAY_S)
+        shop.set_on_hand("A", 5, force=True)
+        assert exported(shop, tmp_path / "report.csv", until=until).endswith(",31\n")
