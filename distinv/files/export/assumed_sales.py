@@ -10,7 +10,8 @@ from __future__ import annotations
 from distinv.api.backend import Backend
 from distinv.api.history.commands import PastCommand
 from distinv.api.history.movements import Movement
-from distinv.api.history.reading import is_known_whole, read_command
+from distinv.api.history.originals import Originals
+from distinv.api.history.reading import is_known_whole
 from distinv.inventory.protocol.causes import RETURNED, SOLD, UNKNOWN
 
 ASSUMED = "assumed"
@@ -27,7 +28,9 @@ class AssumedSales:
         self._marked: set[int] = set()
         """The seqs of the followed commands that have a mark, which their reversals inherit."""
 
-    async def mark(self, command: PastCommand, movements: list[Movement]) -> None:
+    async def mark(
+        self, originals: Originals, command: PastCommand, movements: list[Movement]
+    ) -> None:
         verdicts: dict[int, bool] = {}
         for movement in movements:
             original = movement.effect.reverses
@@ -35,13 +38,13 @@ class AssumedSales:
             if not original or breakdown.keys().isdisjoint((SOLD, RETURNED)):
                 continue
             if original not in verdicts:
-                verdicts[original] = await self._lacks_origin(original)
+                verdicts[original] = await self._lacks_origin(originals, original)
             if verdicts[original]:
                 self._marked.add(command.seq)
                 if UNKNOWN not in breakdown:  # Otherwise the entry is already counted.
                     breakdown[ASSUMED] = 0
 
-    async def _lacks_origin(self, seq: int) -> bool:
+    async def _lacks_origin(self, originals: Originals, seq: int) -> bool:
         """Return whether a command is gone, or leads by reversals to one that is gone."""
         if seq > self._after_seq:
             return seq in self._marked
@@ -53,7 +56,7 @@ class AssumedSales:
         while pending:
             latest = max(pending)
             pending.remove(latest)
-            command = await read_command(self._backend, latest)
+            command = await originals.read(latest)
             if command is None:
                 return True
             pending.update(effect.reverses for effect in command.effects if effect.reverses)

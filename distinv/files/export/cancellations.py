@@ -6,17 +6,16 @@ with partitions. The ledger shows them as received, but a report must take them 
 
 from __future__ import annotations
 
-from distinv.api.backend import Backend
 from distinv.api.history.commands import PastCommand
 from distinv.api.history.movements import Movement
 from distinv.api.history.names import CORRECTION, Kind
-from distinv.api.history.reading import read_command
+from distinv.api.history.originals import Originals
 from distinv.files.booking.marks import sender_of
 from distinv.inventory.protocol.causes import RECEIVED, SOLD
 
 
 async def count_cancellations_as_sales(
-    backend: Backend, command: PastCommand, movements: list[Movement]
+    originals: Originals, command: PastCommand, movements: list[Movement]
 ) -> None:
     """Change the cause of the received units that cancel a sale, or undo such a cancellation."""
     verdicts: dict[int, bool] = {}
@@ -29,13 +28,13 @@ async def count_cancellations_as_sales(
             continue
         seq = effect.reverses or command.seq
         if seq not in verdicts:
-            receipt = await read_command(backend, seq) if effect.reverses else command
-            verdicts[seq] = await _has_cancellation(backend, receipt)
+            receipt = await originals.read(seq) if effect.reverses else command
+            verdicts[seq] = await _has_cancellation(originals, receipt)
         if verdicts[seq]:
             breakdown[SOLD] = breakdown.get(SOLD, 0) + breakdown.pop(RECEIVED)
 
 
-async def _has_cancellation(backend: Backend, command: PastCommand | None) -> bool:
+async def _has_cancellation(originals: Originals, command: PastCommand | None) -> bool:
     """An import of orders books no deliveries, so one operation speaks for its command."""
     if command is None:  # The command is archived.
         return False
@@ -44,8 +43,8 @@ async def _has_cancellation(backend: Backend, command: PastCommand | None) -> bo
         if effect.kind == Kind.RECEIVE and about.reason == CORRECTION and about.reference:
             sender = sender_of(command)
             return sender.writes_marks and sender.has_signed(about.note)
-    originals = {effect.reverses for effect in command.effects if effect.reverses and effect.lines}
-    for seq in sorted(originals):
-        if await _has_cancellation(backend, await read_command(backend, seq)):
+    seqs = {effect.reverses for effect in command.effects if effect.reverses and effect.lines}
+    for seq in sorted(seqs):
+        if await _has_cancellation(originals, await originals.read(seq)):
             return True
     return False

@@ -17,6 +17,7 @@ from distinv.api.history import reading
 from distinv.api.history.commands import PastCommand
 from distinv.api.history.features import Feature, supports
 from distinv.api.history.movements import MovementReader, servers_too_old
+from distinv.api.history.originals import Originals
 from distinv.api.history.positions import Position, has_position, latest_position
 from distinv.api.history.sales import SalesTally
 from distinv.api.history.stock import Moment, earliest_time, seq_at
@@ -116,19 +117,20 @@ class _Progress:
         self._until_us = max(self._until_us, now_us)
         self._reader.use(backend)  # Each visitor reads with their own credential.
         async for commands in reading.command_pages(backend, self._seq, position.seq):
+            originals = Originals(backend, commands)
             for command in commands:
-                await self._add(backend, command)
+                await self._add(originals, command)
                 await checkpoint()
         self._seq = max(self._seq, position.seq)
         await self._reader.find_first_measures(chain.from_iterable(self.tally.sold.values()))
         self._reader.start_next_range(self._seq)
         self.needs_after = self._seq
 
-    async def _add(self, backend: Backend, command: PastCommand) -> None:
+    async def _add(self, originals: Originals, command: PastCommand) -> None:
         self._is_within_command = True
         known = len(self._reader.balances)
         movements = await self._reader.read(command)
-        await count_cancellations_as_sales(backend, command, movements)
+        await count_cancellations_as_sales(originals, command, movements)
         self.tally.add(command, movements)
         for balance in self._reader.balances[known:]:
             if balance.opening:

@@ -460,7 +460,7 @@ def test_reversal_of_an_archived_write_off_is_marked(shop, report, tmp_path, rea
 def test_whole_history_needs_no_lookup_of_returned_sales(shop, report, monkeypatch):
     shop.receive({"A": 10})
     back = shop.reverse(shop.purchase({"A": 2}), {"A": 1})
-    monkeypatch.delattr("distinv.files.export.assumed_sales.read_command")
+    monkeypatch.delattr("distinv.api.history.originals.read_command")
     assert report(since=back.seq) == [{"sku": "A", "opening": 8, "returned": 1, "closing": 9}]
 
 

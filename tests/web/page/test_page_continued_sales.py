@@ -91,7 +91,7 @@ async def test_second_visit_reads_only_the_new_sale(shop, days):
     assert seqs == {sale.seq}
 
 
-@pytest.mark.parametrize("failing", range(9))
+@pytest.mark.parametrize("failing", range(8))
 async def test_failed_reading_counts_nothing_twice(shop, failing, monkeypatch):
     monkeypatch.setattr(paging, "PAGE_ROWS", 2)
     shop.wait(30 * DAY_S)
