@@ -103,6 +103,10 @@ class Backend(ABC):
     async def query(self, prepared: PreparedQuery[T]) -> T:
         """Run a query and return its result."""
 
+    def window(self) -> int:
+        """Return the most requests that a job may have under way, within the client's limits."""
+        return WINDOW
+
     async def run_each(self, step: Step[K, T], keys: Iterable[K]) -> list[T]:
         """Return `step(backend, key)` for each key. A client runs up to `WINDOW` steps at once.
 

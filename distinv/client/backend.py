@@ -23,7 +23,7 @@ from distinv._util.thread_work import ThreadWork
 from distinv._util.threads import uses_gevent
 from distinv.api import query_builders
 from distinv.api.arguments import Timeout, seconds_of
-from distinv.api.backend import Backend, ServerProtocols, Step
+from distinv.api.backend import WINDOW, Backend, ServerProtocols, Step
 from distinv.api.calls import Call
 from distinv.api.count_sheets import resolve_parts
 from distinv.api.locations import needs_fallback, without_ensure
@@ -36,7 +36,7 @@ from distinv.client.driver import ClientDriver, yield_to_io
 from distinv.client.open_calls import Completion
 from distinv.client.watch_start import WatchStarter
 from distinv.client.window import run_in_window
-from distinv.config import SECOND, Timing
+from distinv.config import SECOND, Limits, Timing
 from distinv.credentials import Claims
 from distinv.discovery.static import StaticDiscovery
 from distinv.errors import (
@@ -96,6 +96,7 @@ class ClientBackend(Backend):
         cluster_name: str,
         claims: Claims | None,
         timing: Timing,
+        limits: Limits,
         timeout: Timeout,
         tracer: Tracer | None,
     ) -> None:
@@ -112,6 +113,9 @@ class ClientBackend(Backend):
         self.is_in_own_loop: Callable[[], bool] = lambda: True
         """Function that returns whether the caller runs in the client's event loop."""
         self.watch_starter = WatchStarter()
+        # Half of each limit is left for the application's other calls.
+        room = min(limits.pending_commands, limits.pending_reads) // 2
+        self._window = min(WINDOW, max(1, room))
         self._timing = timing
         self._tracer = tracer
 
@@ -303,8 +307,11 @@ class ClientBackend(Backend):
         """Return the id of the connected cluster, or 0 if it is not known yet."""
         return 0 if self.endpoint is None else self.endpoint.cluster_id
 
+    def window(self) -> int:
+        return self._window
+
     async def run_each(self, step: Step[K, T], keys: Iterable[K]) -> list[T]:
-        return await run_in_window(partial(step, self), keys)
+        return await run_in_window(partial(step, self), keys, self.window())
 
     async def query(self, prepared: PreparedQuery[T]) -> T:
         deadline, linearizable, min_seq, may_extend = self.read_options(prepared)

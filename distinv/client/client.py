@@ -172,7 +172,7 @@ class InventoryClient(AsyncInventory, Lifecycle):
         if tracer is not None and not hasattr(tracer, "command"):
             raise ConfigError("tracer must have a `command` method; see distinv.telemetry.tracing")
         self._backend = ClientBackend(
-            self._cluster_name, claims, self._config.timing, timeout, tracer
+            self._cluster_name, claims, self._config.timing, self._config.limits, timeout, tracer
         )
         registry = plugins_with(checked_list("plugins", plugins))
         discovery = discovery or ("static" if self._servers else "beacon")

@@ -17,10 +17,12 @@ _share: ContextVar[int] = ContextVar("share", default=WINDOW)
 """The part of the window that this task may use, so that nested steps cannot multiply it."""
 
 
-async def run_in_window(step: Callable[[K], Awaitable[T]], keys: Iterable[K]) -> list[T]:
+async def run_in_window(
+    step: Callable[[K], Awaitable[T]], keys: Iterable[K], window: int = WINDOW
+) -> list[T]:
     """Implement `Backend.run_each` with tasks."""
     all_keys = list(keys)
-    share = _share.get()
+    share = min(_share.get(), window)
     workers = min(share, len(all_keys))
     if workers <= 1:
         return [await step(key) for key in all_keys]

@@ -361,8 +361,11 @@ class PartitionedBackend(Backend):
 
     # --- queries ------------------------------------------------------------------------------
 
+    def window(self) -> int:
+        return min(client.window() for client in self._clients)
+
     async def run_each(self, step: Step[K, T], keys: Iterable[K]) -> list[T]:
-        return await run_in_window(partial(step, self), keys)
+        return await run_in_window(partial(step, self), keys, self.window())
 
     async def query(self, prepared: PreparedQuery[T]) -> T:
         parts = reading.split_query(prepared.query, len(self._clients))

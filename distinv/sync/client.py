@@ -203,6 +203,12 @@ class ThreadBackend(Backend, Generic[Client]):
     async def resolve(self, key: str, timeout: Timeout) -> Receipt | RejectionError | None:
         return self.call(lambda client: backend_of(client).resolve(key, timeout))
 
+    def window(self) -> int:
+        async def in_loop(client: Client) -> int:
+            return backend_of(client).window()
+
+        return self.call(in_loop)
+
     async def run_each(self, step: Step[K, T], keys: Iterable[K]) -> list[T]:
         all_keys = list(keys)
         if len(all_keys) <= 1:  # Save the switch to the loop's thread.

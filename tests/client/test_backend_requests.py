@@ -16,7 +16,7 @@ from distinv.client import backend as backend_module
 from distinv.client.availability import RETRY_AFTER
 from distinv.client.backend import ClientBackend, span_us
 from distinv.client.open_calls import Completion
-from distinv.config import SECOND, Timing
+from distinv.config import SECOND, Limits, Timing
 from distinv.errors import (
     ConfigError,
     InvalidRequest,
@@ -95,7 +95,7 @@ def driver():
 @pytest.fixture
 async def backend(driver, monkeypatch):
     monkeypatch.setattr(query_builders, "resolve", query)
-    backend = ClientBackend(str(uuid4()), None, Timing(), None, None)
+    backend = ClientBackend(str(uuid4()), None, Timing(), Limits(), None, None)
     backend.driver, backend.endpoint = driver, driver.endpoint
     with loop_time():
         yield backend
@@ -212,7 +212,7 @@ async def test_call_is_not_sent_if_its_timeout_could_never_expire(backend, drive
 
 
 async def test_read_may_outlast_only_a_timeout_that_nobody_has_chosen(backend):
-    with_timeout = ClientBackend(str(uuid4()), None, Timing(), 5, None)
+    with_timeout = ClientBackend(str(uuid4()), None, Timing(), Limits(), 5, None)
     assert backend.read_options(query())[-1]
     assert not backend.read_options(query(timeout=5))[-1]
     assert not with_timeout.read_options(query())[-1]

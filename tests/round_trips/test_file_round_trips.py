@@ -4,8 +4,9 @@ from contextlib import asynccontextmanager
 from datetime import UTC, datetime, timedelta
 
 import pytest
+from attrs import evolve
 
-from distinv import calls
+from distinv import calls, config
 from tests.support.round_trips import DistantCluster, check_growth
 
 pytestmark = [pytest.mark.anyio, pytest.mark.slow, pytest.mark.sampled]
@@ -19,8 +20,8 @@ DATED = "reference,sku,quantity,occurred_at", "M-{number},{sku},2," + EARLIER
 
 
 @asynccontextmanager
-async def open_shop(*, is_old=False):
-    async with DistantCluster() as cluster, cluster.client() as shop:
+async def open_shop(*, is_old=False, **settings):
+    async with DistantCluster(**settings) as cluster, cluster.client() as shop:
         await shop.execute([calls.put_item(sku, barcodes=[f"code-{sku}"]) for sku in SKUS])
         for _ in range(30 if is_old else 1):
             await shop.receive(dict.fromkeys(SKUS, 100))
@@ -97,3 +98,25 @@ async def test_import_and_undo(tmp_path, kind, form):
         return cost
 
     await check_growth(cost_at, (50, 200), trips=0.15)
+
+
+async def test_report_with_corrections_of_earlier_deliveries(tmp_path):
+    async def cost_at(size):
+        async with open_shop() as (cluster, shop):
+            deliveries = [await shop.receive({SKUS[0]: 2}) for _ in range(size)]
+            for delivery in deliveries:
+                await shop.reverse(delivery, reason="correction")
+            with cluster.measure() as cost:
+                await shop.export(tmp_path / "out.csv", what="report", since=deliveries[-1].seq)
+        return cost
+
+    await check_growth(cost_at, (30, 130), trips=0.15)
+
+
+async def test_order_file_stays_within_limits_below_a_window(tmp_path):
+    lan = config.lan()
+    small = evolve(lan, limits=evolve(lan.limits, pending_commands=8, pending_reads=8))
+    async with open_shop(config=small) as (_, shop):
+        for form in (SALES, RETURNED):
+            report = await shop.import_file(write(tmp_path, form, 60), kind="orders")
+            assert report.applied == 60

@@ -12,7 +12,7 @@ import pytest
 from distinv.api.blocking import run_now
 from distinv.client.backend import ClientBackend
 from distinv.client.open_calls import Completion
-from distinv.config import Timing
+from distinv.config import Limits, Timing
 from distinv.errors import ConfigError, NoServer, OutcomeUnknown, Rejected
 from distinv.sync.direct import DirectCalls
 
@@ -25,7 +25,7 @@ class Loop:
     def __init__(self, run):
         self.run, self.jobs, self.calls = run, [], 0
         self.is_closed = False
-        self.backend = ClientBackend(str(uuid4()), None, Timing(), None, None)
+        self.backend = ClientBackend(str(uuid4()), None, Timing(), Limits(), None, None)
         self.backend.exchange = self.backend.query = lambda *_: "from the loop"
         self.direct = DirectCalls(self.backend, self)
 
