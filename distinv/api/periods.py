@@ -17,6 +17,8 @@ from distinv.model import Period, datetime_of
 
 _LIKE_A_DATE = re.compile(r"(?P<year>199\d|20\d\d)((0[1-9]|1[0-2])([0-3]\d)?)?")
 """Matches a year, or a month or day without hyphens."""
+_NEARBY_COMMANDS = 8
+"""Both ends of a period of up to this many commands are looked up with one query."""
 
 
 async def period_of(
@@ -53,16 +55,16 @@ def _time_of(end: int | datetime | None, times: Mapping[int, datetime]) -> datet
 
 
 async def _booking_times(backend: Backend, seqs: list[int]) -> dict[int, datetime]:
-    """Return the local times of seqs, as far as the caller finds them in the history."""
+    """Return the local times of ascending seqs, as far as the caller finds them in the history."""
     times: dict[int, datetime] = {}
-
-    async def look_up(backend: Backend, seq: int) -> None:
+    for seq in seqs:
+        if seq in times:
+            continue
+        limit = min(seqs[-1] - seq + 1, _NEARBY_COMMANDS)
         # The caller's own query decides whether the seq is acceptable.
         with suppress(InvalidRequest, PermissionDenied, VersionMismatch):
-            for command in await commands_after(backend, seq - 1, 1):
+            for command in await commands_after(backend, seq - 1, limit):
                 times[command.seq] = datetime_of(command.time_us).astimezone()
-
-    await backend.run_each(look_up, dict.fromkeys(seqs))
     return times
 
 
