@@ -17,7 +17,7 @@ from distinv.cli.options import (
     make_client,
     run_on,
     secret_of,
-    servers_of,
+    uses_only_a_list,
 )
 from distinv.cli.times import warn_of_years
 from distinv.errors import NoServer, OutcomeUnknown
@@ -125,7 +125,7 @@ async def with_cluster_hint(options: argparse.Namespace, work: Callable[[], Awai
     """Run `work`, and add the names of any other clusters found to a NoServer error."""
     import anyio
 
-    if servers_of(options):
+    if uses_only_a_list(options):
         return await work()
     listeners: list[BeaconListener] = []
     last = anyio.current_time() + SOON_S + LISTEN_S

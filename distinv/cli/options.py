@@ -66,8 +66,8 @@ def add_network(parser: argparse.ArgumentParser, *, required: bool = True) -> No
     group.add_argument(
         "--servers",
         metavar="HOST:PORT,…",
-        help="server addresses to use instead of discovery (default: the DISTINV_SERVERS "
-        "environment variable)",
+        help="server addresses to use instead of beacons, or in addition to an explicit "
+        "--discovery (default: the DISTINV_SERVERS environment variable)",
     )
     group.add_argument(
         "--discovery",
@@ -261,6 +261,11 @@ def servers_of(options: argparse.Namespace) -> Sequence[str | Address]:
     if options.servers is None:
         return default_servers(options.discovery, config_of(options).network)
     return [part.strip() for part in options.servers.split(",") if part.strip()]
+
+
+def uses_only_a_list(options: argparse.Namespace) -> bool:
+    """Return whether servers are listed, and no discovery looks for others."""
+    return bool(servers_of(options)) and options.discovery in (None, "static")
 
 
 def require_extra(extra: str, *modules: str) -> None:

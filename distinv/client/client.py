@@ -47,8 +47,8 @@ from distinv.credentials import (
     revoked_names,
 )
 from distinv.discovery.api import DiscoveryContext, DiscoveryFactory
+from distinv.discovery.combined import CombinedDiscovery
 from distinv.discovery.environment import server_addresses
-from distinv.discovery.guarded import GuardedDiscovery
 from distinv.discovery.medium import medium_problem
 from distinv.discovery.static import StaticDiscovery
 from distinv.errors import (
@@ -112,9 +112,9 @@ class InventoryClient(AsyncInventory, Lifecycle):
         key: The cluster key or a credential: the path of its file, or the file's content as bytes
             or text. The default is the file named by the DISTINV_KEY environment variable. Without
             a key, only servers on this machine are found, unless `insecure` is set.
-        servers: Server addresses ("HOST:PORT") to contact, instead of discovering servers. The
-            default is the DISTINV_SERVERS environment variable, unless you choose another
-            discovery or beacon port.
+        servers: Server addresses ("HOST:PORT") to contact. They replace the default beacons, but
+            add to an explicit `discovery`. The default is the DISTINV_SERVERS environment
+            variable, unless you choose another discovery or beacon port.
         plugins: Additional plugin objects to register.
         name: Name to record as the `actor` of ledger entries. With a credential, the name in the
             credential is used.
@@ -223,22 +223,22 @@ class InventoryClient(AsyncInventory, Lifecycle):
         )
         wanted = TransportContext(binding.network, server=False, cluster_name=self._cluster_name)
         transport = await open_transport(self._transport, wanted, stack)
-        found = await self._discovery(
-            DiscoveryContext(
-                network=binding.network,
-                servers=self._servers,
-                loopback_only=binding.loopback_only,
-                server=False,
-                cluster_name=self._cluster_name,
-                name=self._name,
-                address=transport.address,
-                keep_names=getattr(transport, "resolves_names", False),
-            )
+        search = DiscoveryContext(
+            network=binding.network,
+            servers=self._servers,
+            loopback_only=binding.loopback_only,
+            server=False,
+            cluster_name=self._cluster_name,
+            name=self._name,
+            address=transport.address,
+            keep_names=getattr(transport, "resolves_names", False),
         )
-        discovery = GuardedDiscovery(found, config, log_plugin_error)
+        found = await self._discovery(search)
+        discovery = CombinedDiscovery(found, config, log_plugin_error)
         stack.push_async_callback(close_shielded, discovery)
         if problem := await medium_problem(found, transport):
             raise ConfigError(problem)
+        await discovery.add_list(search)
         listed = self._backend.listed = found if isinstance(found, StaticDiscovery) else None
         self_id = random_id()
 
@@ -263,11 +263,11 @@ class InventoryClient(AsyncInventory, Lifecycle):
                 random=self._random,
                 name=self._name,
                 targets=discovery.targets,
-                discovery_problem=getattr(found, "explain_missing_targets", str),
+                connectable=discovery.connectable,
+                discovery_problem=discovery.explain_missing_targets,
                 nonces=randomness(None),
                 medium=getattr(transport, "medium", None),
-                # A discovery that has a medium broadcasts, so it names no server to connect to.
-                falls_back=self._fallback is not None and getattr(found, "medium", None) is None,
+                falls_back=self._fallback is not None and discovery.names_servers,
             )
             return ClientSession(context)
 

@@ -26,6 +26,8 @@ class Context:
     random: Random
     targets: Callable[[], Sequence[Address]]
     """Returns the addresses at which to look for servers."""
+    connectable: Callable[[Sequence[Address]], Sequence[Address]] = tuple
+    """Selects the targets that can accept a TCP connection."""
     discovery_problem: Callable[[], str] = str
     """Returns a sentence that says why targets are missing, or an empty string."""
     nonces: Random | None = None

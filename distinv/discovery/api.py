@@ -68,7 +68,7 @@ class DiscoveryContext:
 
     network: Network
     servers: Sequence[Address]
-    """The server addresses that the user supplied, if any."""
+    """The server addresses that the user supplied, if any. distinv adds them to the targets."""
     loopback_only: bool
     """Whether to announce on this machine only, because there is no cluster key."""
     server: bool

@@ -98,6 +98,10 @@ class StaticDiscovery:
             return []
         return [server for server in self._found if not is_ip_address(server[0])]
 
+    def lists(self, servers: Sequence[Address]) -> bool:
+        """Return whether all of `servers` are on this list."""
+        return all(server in self._found for server in servers)
+
     def unresolved(self) -> list[str]:
         """Return the host names that have no address yet."""
         hosts = [host for (host, _), addresses in self._found.items() if not addresses]
@@ -196,16 +200,39 @@ async def open_static(context: DiscoveryContext) -> StaticDiscovery:
             "static discovery needs servers: specify at least one as HOST:PORT, or use beacon "
             "discovery"
         )
-    for host, port in context.servers:
-        check_zone(host)
-        if port == 0:
-            raise ConfigError(f"the server {host} needs a port other than 0")
+    for server in context.servers:
+        _check_address(server)
     discovery = _discovery_for(context)
     await discovery._look_up_at_start(is_server=context.server)
     is_hopeless = all(_NOT_A_NAME.fullmatch(host) for host, _ in context.servers)
     if is_hopeless and not (discovery.targets() or context.server):
         raise no_address(discovery.unresolved())
     return discovery
+
+
+async def open_added_list(context: DiscoveryContext) -> StaticDiscovery:
+    """Open the list of servers that accompanies another discovery.
+
+    An unusable address is only logged, because a plugin may give it a meaning of its own.
+    """
+    usable = []
+    for server in context.servers:
+        try:
+            _check_address(server)
+        except ConfigError as error:
+            LOGGER.warning("%s. The address is not added to the discovery", error)
+        else:
+            usable.append(server)
+    discovery = _discovery_for(evolve(context, servers=usable))
+    await discovery._look_up_at_start(is_server=context.server)
+    return discovery
+
+
+def _check_address(server: Address) -> None:
+    host, port = server
+    check_zone(host)
+    if port == 0:
+        raise ConfigError(f"the server {host} needs a port other than 0")
 
 
 def no_address(hosts: Sequence[str]) -> ConfigError:

@@ -123,8 +123,9 @@ class Cluster(Lifecycle):
                 by the DISTINV_KEY environment variable. Without a key, the server listens only on
                 loopback unless `insecure` is set.
             bind: Address to listen on, as "HOST:PORT", "HOST" or ":PORT".
-            servers: Addresses of other servers to contact, instead of discovering them by beacons.
-                Defaults to the DISTINV_SERVERS environment variable, as for a client.
+            servers: Addresses of other servers to contact. They replace the default beacons, but
+                add to an explicit `discovery`. Defaults to the DISTINV_SERVERS environment
+                variable, as for a client.
             insecure: Allow listening on non-loopback interfaces without a key.
             server_name: Name of this server in logs and status output. Defaults to the name of
                 `data_dir`.
@@ -139,7 +140,7 @@ class Cluster(Lifecycle):
             never_vote: Stay a learner until an operator promotes this server, as after a removal.
                 The data directory remembers this. The server founds no cluster, and does not count
                 toward `expect`. A voter keeps its vote until it is removed. A shared log has no
-                votes, so the option has no effect there.
+                votes and watches no copies, so the option only logs a warning there.
 
         Raises:
             ConfigError: An argument is invalid, or the key cannot be loaded.
@@ -153,7 +154,9 @@ class Cluster(Lifecycle):
         self._server_name = _server_name(server_name, directory, limits)
         if expect is not None:
             expect = checked_integer("expect", expect, 1, limits.servers_max)
-        never_vote = checked_flag("never_vote", never_vote) and log is None
+        never_vote = checked_flag("never_vote", never_vote)
+        self._ignores_never_vote = never_vote and log is not None
+        never_vote = never_vote and log is None
         if never_vote:
             expect = JOIN_ONLY
         _check_own_addresses(bind, advertise, has_log=log is not None)
@@ -218,6 +221,12 @@ class Cluster(Lifecycle):
         if self._driver is not None:
             raise ConfigError("a Cluster can be entered only once; create a new instance")
         require_running_clock()
+        if self._ignores_never_vote:
+            self._observer_group.log(
+                "--never-vote (never_vote=) has no effect on a shared log: this server is not "
+                "watched as a copy. Omit the option, and monitor the server itself with --metrics",
+                "warning",
+            )
         self._driver = Driver(await open_server(self._plan, stack))
         group = await stack.enter_async_context(anyio.create_task_group())
         group.start_soon(self._driver.run)

@@ -22,7 +22,7 @@ from distinv._util.exception_reports import report_if_unexpected
 from distinv._util.hosts import format_address
 from distinv.config import SECOND
 from distinv.discovery.api import Discovery, DiscoveryContext
-from distinv.discovery.guarded import GuardedDiscovery
+from distinv.discovery.combined import CombinedDiscovery
 from distinv.discovery.medium import medium_problem
 from distinv.discovery.static import StaticDiscovery
 from distinv.entry import NodeId
@@ -204,7 +204,7 @@ async def _open_network(
     def log_error(text: str, error: Exception) -> None:
         plan.observer_group.log_error(f"{text} (discovery {plan.discovery_name!r})", error)
 
-    discovery = GuardedDiscovery(found, plan.config, log_error)
+    discovery = CombinedDiscovery(found, plan.config, log_error)
     plan.settings.discovery_label = plan.discovery_name
     plan.settings.plugin_failures = lambda: [
         *plan.observer_group.failures,
@@ -219,8 +219,10 @@ async def _open_network(
             # Answering a beacon would mean connecting to the sender's UDP port.
             await discovery.aclose()
             plan.observer_group.log("tcp has no beacons, so clients need --servers (servers=)")
-            return transport, StaticDiscovery(())
-        plan.observer_group.log(problem, "warning")
+            discovery = CombinedDiscovery(StaticDiscovery(()), plan.config, log_error)
+        else:
+            plan.observer_group.log(problem, "warning")
+    await discovery.add_list(context)
     return transport, discovery
 
 

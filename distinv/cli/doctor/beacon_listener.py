@@ -65,7 +65,7 @@ class Observations:
     listen_error: str = ""
     """Reason why beacons could not be received, or an empty string."""
     given: tuple[Address, ...] = ()
-    """Server addresses that the user gave in place of discovery."""
+    """Server addresses that the user listed."""
     closed: tuple[Address, ...] = ()
     """Addresses at which the server's port turned out to be closed."""
     local_only: bool = False

@@ -17,6 +17,7 @@ from distinv.cli.options import (
     config_of,
     secret_of,
     servers_of,
+    uses_only_a_list,
 )
 from distinv.cli.output import show_lines
 from distinv.cli.problems import DONE, REJECTED
@@ -83,10 +84,10 @@ async def _examine(options: argparse.Namespace, client: InventoryClient) -> list
     key = secret_of(options)
     listener = BeaconListener(config, key, options.discovery, options.cluster)
     async with anyio.create_task_group() as group:
-        if not servers_of(options):
+        if not uses_only_a_list(options):
             group.start_soon(partial(listener.listen, insecure=options.insecure))
         replies = await _poll_status(client, min(LISTEN_S, options.timeout or LISTEN_S))
-        if not replies and not servers_of(options):
+        if not replies and not uses_only_a_list(options):
             rest_s = min(LISTEN_LONG_S, options.timeout or LISTEN_LONG_S) - LISTEN_S
             if rest_s > 0:
                 replies = await _poll_status(client, rest_s)

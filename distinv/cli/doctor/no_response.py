@@ -36,6 +36,8 @@ def explain_no_response(cluster: str, seen: Observations) -> list[Finding]:
         for address in seen.given:
             if address not in explained:
                 found.append(_unresponsive_address(address, seen))
+        if seen.servers:  # A discovery beside the list has found other clusters.
+            found += _failed_discovery(cluster, seen)
     else:
         found += _failed_discovery(cluster, seen)
     return found

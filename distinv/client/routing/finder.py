@@ -203,7 +203,7 @@ class Finder:
         for address in targets:
             self._endpoint.send_to(address, self._seek, now)
         if self.dialer.is_active:
-            self.dialer.on_search(targets, now, is_urgent=is_urgent)
+            self.dialer.on_search(self._context.connectable(targets), now, is_urgent=is_urgent)
         self._searched_at = now
         if is_urgent:
             # Retry the servers that had a different history. Their data may have been restored in
