@@ -33,7 +33,7 @@ PATIENCE_S = 90
 def command_in(page: str, heading: str, words: str) -> str:
     """Return the arguments of the first command in a section that contains `words`."""
     section = (MANUAL / page).read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
-    commands: list[str] = re.findall(r"(?:`|\$ )distinv ([^`\n]+)", section.replace("\\\n", ""))
+    commands: list[str] = re.findall(r"(?:`|\$ )distinv ([^`\n]+)", section)
     return next(command for command in commands if words in command)
 
 
