@@ -12,6 +12,7 @@ import shutil
 from collections import Counter, deque
 from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
+from functools import partial
 from pathlib import Path
 
 import anyio
@@ -24,7 +25,7 @@ from distinv._util.progress import report
 from distinv.api.backend import backend_of
 from distinv.client.client import InventoryClient
 from distinv.client.status import describe_other_clusters
-from distinv.config import SECOND
+from distinv.config import MILLISECOND, SECOND
 from distinv.entry import NodeId, SnapshotHead
 from distinv.errors import (
     ConfigError,
@@ -57,6 +58,12 @@ from distinv.wire.versions import Since
 
 _TRIES = 3
 """Maximum number of attempts with a server that falls silent and then comes back."""
+_POLLS_MIN = 3
+"""Number of round trips before a server counts as distant. A single one can meet a busy turn."""
+_NEAR_US = 4 * MILLISECOND
+"""A server is near if its round trip is at most 1.5 times the shortest one, plus this time."""
+_CATCH_UP_US = 3 * SECOND
+"""Time to wait for a near server that is behind, before a distant one is used."""
 _SILENT = "stopped answering"
 _TOO_OLD = "runs a release that cannot send backups"
 _LOCALLY = "or run `distinv backup FILE --data DIR` on a server's machine"
@@ -68,11 +75,13 @@ async def download_backup(
     """Back up the client's cluster to the new file `path`. This needs the right `operate`.
 
     The backup contains every command that was acknowledged before the call, and is checked before
-    it gets its name. A follower sends it if possible. If the sender fails, the download starts
-    again from another server. The sender needs free space for its store and a tenth more.
+    it gets its name. A near, up-to-date server sends it, preferably a follower. If the sender
+    fails, the download starts again from another server. The sender needs free space for its store
+    and a tenth more.
 
     Check the result's `warning` before you delete an older backup. It is set if the inventory is
-    empty, or if the client lists no servers and another serving cluster has the same name.
+    empty, or if another serving cluster has the same name and the client did not choose its
+    servers by address alone.
 
     Args:
         client: An open client. It can run one download at a time, alongside other calls.
@@ -93,6 +102,13 @@ async def download_backup(
             info = download.warn_of_namesakes(await download.run())
         await anyio.to_thread.run_sync(publish, copy, path)
     return evolve(info, path=path)
+
+
+def _is_copy(server: StatusReply) -> bool:
+    """Return whether the server runs with `--never-vote`, and has not become a voter anyway."""
+    if server.role in ("leader", "follower"):
+        return False
+    return any(info.abstains for info in server.servers if info.node == server.node)
 
 
 class _SenderFailed(Exception):
@@ -200,8 +216,10 @@ class _Download:
         return int.from_bytes(ended.value or b"")
 
     async def _choose(self, index: int) -> StatusReply:
-        """Return a server that has applied entry `index`, preferably one that is not the leader."""
+        """Return a server that has applied entry `index`, preferably a near one."""
         deadline = self._backend.deadline(self._timeout)
+        patient_until = min(deadline, monotonic_us() + _CATCH_UP_US)
+        polls = 0
         while True:
             # Followers learn of the commit from the next heartbeat.
             await anyio.sleep(self._channel.timing.retry_us / SECOND)
@@ -209,9 +227,15 @@ class _Download:
             self._namesakes = describe_other_clusters(replies) or self._namesakes
             candidates = self._candidates(replies)
             ready = [server for server in candidates if server.applied >= index]
+            polls += 1
+            now = monotonic_us()
             if ready:
-                return min(ready, key=self._preference)
-            if not candidates or monotonic_us() >= deadline:
+                near = self._near(candidates)
+                best = min(ready, key=partial(self._preference, near))
+                is_measured = polls >= _POLLS_MIN or len(near) == len(candidates)
+                if (is_measured and best.node in near) or now >= patient_until:
+                    return best
+            elif not candidates or now >= deadline:
                 raise self._failure(candidates)
 
     def _candidates(self, replies: Sequence[StatusReply]) -> list[StatusReply]:
@@ -226,9 +250,25 @@ class _Download:
             if reply.node not in forked and self._tries[reply.node] < _TRIES
         ]
 
-    def _preference(self, server: StatusReply) -> tuple[int, bool]:
-        """Sort the least tried servers first, and among them the leader last, as it is busiest."""
-        return self._tries[server.node], server.role == "leader"
+    def _near(self, candidates: list[StatusReply]) -> set[int]:
+        """Return the ids of the candidates that seem to be at the client's site, or nearest to it.
+
+        A short round trip does not prove a fast line. A copy is usually at another site than the
+        voters, so it is near only if no other server is.
+        """
+        endpoint = self._channel.endpoint
+        trips_us = {each.node: endpoint.round_trip_to(NodeId(each.node)) for each in candidates}
+        measured = {node: trip_us for node, trip_us in trips_us.items() if trip_us}
+        near = set(trips_us)
+        if measured:
+            most_us = min(measured.values()) * 3 // 2 + _NEAR_US
+            near = {node for node, trip_us in measured.items() if trip_us <= most_us}
+        copies = {server.node for server in candidates if _is_copy(server)}
+        return (near - copies) or near
+
+    def _preference(self, near: set[int], server: StatusReply) -> tuple[int, bool, bool]:
+        """Sort by tries, then near servers first, and then the leader last, as it is busiest."""
+        return self._tries[server.node], server.node not in near, server.role == "leader"
 
     def _failure(self, behind: list[StatusReply]) -> Exception:
         """Return the error for a failed download. Only late or silent servers merit a retry."""

@@ -99,3 +99,37 @@ async def test_servers_that_are_behind_or_have_forked_are_not_asked(client, down
         await download.run()
     assert forked.name not in str(raised.value)
     assert download.senders == []
+
+
+@pytest.mark.parametrize(
+    ("leader_us", "other_us", "is_copy", "late_polls", "sender"),
+    [
+        (200, 900, False, 0, "other"),
+        (200, 30_000, False, 0, "leader"),
+        (200, 0, False, 0, "leader"),
+        (200, 200, True, 0, "leader"),
+        (30_000, 200, True, 0, "other"),
+        (30_000, 200, True, 4, "other"),
+        (30_000, 200, True, 10_000, "leader"),
+    ],
+)
+async def test_sender_is_near_and_up_to_date(
+    client, download, monkeypatch, leader_us, other_us, is_copy, late_polls, sender
+):
+    replies = sorted(await client.status(), key=lambda reply: reply.role != "leader")
+    leader, other = replies[:2]
+    if is_copy:
+        listed = tuple(replace(info, abstains=info.node == other.node) for info in other.servers)
+        other = replace(other, role="learner", servers=listed)
+    applied = iter([0] * late_polls)
+
+    async def status(*_, **__):
+        return [replace(leader, applied=1_000), replace(other, applied=next(applied, 1_000))]
+
+    def round_trip_to(_, node):
+        return leader_us if node == leader.node else other_us
+
+    monkeypatch.setattr(InventoryClient, "status", status)
+    monkeypatch.setattr(type(session_of(client).snapshots.endpoint), "round_trip_to", round_trip_to)
+    await download.run()
+    assert download.senders == [{"leader": leader, "other": other}[sender].name]
