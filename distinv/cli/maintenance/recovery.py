@@ -6,6 +6,7 @@ import argparse
 import sys
 from collections.abc import Callable
 from functools import partial
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from distinv._util.times import format_time
@@ -20,6 +21,7 @@ from distinv.cli.options import (
     utf8_path,
 )
 from distinv.cli.output import say, show_lines
+from distinv.cli.problems import REJECTED
 from distinv.cli.progress import showing_progress
 from distinv.cli.times import seq_or_time
 from distinv.errors import ConfigError, Unavailable
@@ -82,6 +84,16 @@ def add_to(commands: Commands) -> None:
         metavar="FILE",
         type=utf8_path,
         help="the database file of an InventoryStore (default: use --cluster or --data)",
+    )
+    backup.add_argument(
+        "--follows",
+        metavar="LAST",
+        nargs="?",
+        type=utf8_path,
+        default=argparse.SUPPRESS,
+        help="accept the backup only if it has no warning, the cluster id of the backup LAST, and "
+        "no lower seq; otherwise name it FILE.doubtful and exit with status 1. Omit LAST for a "
+        "first backup",
     )
     add_client(backup, required=False)
     backup.set_defaults(run=_back_up)
@@ -161,26 +173,46 @@ def _add(
 
 
 def _back_up(options: argparse.Namespace) -> int:
+    if "follows" in options:  # Without LAST, the value is None.
+        return _back_up_after_last(options)
+    found = _write_backup(options, options.file)
+    if found.is_ambiguous:
+        source = "--servers or --data"
+        if options.servers and options.discovery:
+            source = "--servers without --discovery, or --data"
+        raise Unavailable(
+            f"{found.path} was saved up to seq {found.seq}, but may hold the wrong shop: "
+            f"{found.warning}. To choose the source, use {source}."
+        )
+    return _report(options, found, "backed up")
+
+
+def _back_up_after_last(options: argparse.Namespace) -> int:
+    from distinv.runtime.maintenance.succession import back_up_after
+
+    verdict = back_up_after(options.follows, options.file, partial(_write_backup, options))
+    status = _report(options, verdict.backup, "backed up", rejection=verdict.rejection)
+    if verdict.rejection:
+        say(f"distinv: the new backup is not accepted: {verdict.rejection}", to=sys.stderr)
+        return REJECTED
+    return status
+
+
+def _write_backup(options: argparse.Namespace, path: Path) -> BackupInfo:
     from distinv.runtime.maintenance.backup import back_up, back_up_store
     from distinv.runtime.maintenance.doubts import wait_until_up_to_date
     from distinv.runtime.maintenance.download import download_backup
 
     if options.data is not None and options.store is not None:
         raise ConfigError("--data and --store cannot be combined; omit one of them")
-    if not reads_file(options, options.data or options.store, "--data DIR (or --store FILE)"):
-        download = partial(download_backup, path=options.file)
-        with showing_progress():
-            found = with_client(options, download)
-        if found.is_ambiguous:
-            raise Unavailable(
-                f"{found.path} was saved up to seq {found.seq}, but may hold the wrong shop: "
-                f"{found.warning}. To choose the source, use --servers or --data."
-            )
-        return _report(options, found, "backed up")
-    if options.store is not None:
-        return _run(options, lambda: back_up_store(options.store, options.file), "backed up")
-    wait_until_up_to_date(options.data)
-    return _run(options, lambda: back_up(options.data, options.file), "backed up")
+    is_local = reads_file(options, options.data or options.store, "--data DIR (or --store FILE)")
+    with showing_progress():
+        if not is_local:
+            return with_client(options, partial(download_backup, path=path))
+        if options.store is not None:
+            return back_up_store(options.store, path)
+        wait_until_up_to_date(options.data)
+        return back_up(options.data, path)
 
 
 def _restore(options: argparse.Namespace) -> int:
@@ -251,7 +283,9 @@ def _run(
     return _report(options, found, done, advice)
 
 
-def _report(options: argparse.Namespace, found: BackupInfo, done: str, advice: str = "") -> int:
+def _report(
+    options: argparse.Namespace, found: BackupInfo, done: str, advice: str = "", rejection: str = ""
+) -> int:
     from distinv.model import datetime_of
 
     found_at = datetime_of(found.time_us)
@@ -273,6 +307,8 @@ def _report(options: argparse.Namespace, found: BackupInfo, done: str, advice: s
     ]
     if found.warning:
         value["warning"] = found.warning
+    if rejection:
+        value["rejection"] = rejection
     if (dropped := found.dropped) is not None:
         end = datetime_of(dropped.time_us)
         value["dropped"] = {"commands": dropped.commands, "seq": dropped.seq, "time": end}

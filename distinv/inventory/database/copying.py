@@ -44,6 +44,13 @@ _NO_LINKS = (
 @contextmanager
 def staging(path: Path) -> Iterator[Path]:
     """Yield a temporary name for the new file `path`. Raises ConfigError if it cannot be made."""
+    check_new(path)
+    with scratch_dir(path.absolute().parent) as folder:
+        yield folder / "copy"
+
+
+def check_new(path: Path) -> None:
+    """Raise ConfigError if `path` exists, or its directory does not."""
     if os.path.lexists(path):
         raise ConfigError(f"{path} already exists; choose another file name")
     parent = path.absolute().parent
@@ -51,8 +58,6 @@ def staging(path: Path) -> Iterator[Path]:
         raise ConfigError(
             f"the directory {path.parent} does not exist; create it, or choose another path"
         )
-    with scratch_dir(parent) as folder:
-        yield folder / "copy"
 
 
 def copy_in_use(store: Path, path: Path) -> None:
@@ -100,6 +105,11 @@ def publish(made: Path, path: Path) -> None:
     write_checksum(made)
     report("writing to disk")
     sync_file(made)
+    give_name(made, path)
+
+
+def give_name(made: Path, path: Path) -> None:
+    """Durably name a synced file `path`, without overwriting a file. Its old name may remain."""
     try:
         os.link(made, path)
     except FileExistsError:

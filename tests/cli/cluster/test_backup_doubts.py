@@ -139,6 +139,12 @@ async def test_backup_beside_a_namesake_fails_unless_the_source_is_named(
             result, _ = await back_up(*source)
             assert set(result) == FIELDS
 
+        listed = (*servers.client_arguments, "--servers", office.place.bind)
+        for source in servers.client_arguments, listed:
+            result, _ = await back_up(*source, "--follows", tmp_path / "1.backup", status=1)
+            assert result["path"].endswith(".doubtful")
+        await back_up(*listed, "--discovery", "beacon", status=3)
+
 
 @pytest.mark.slow
 async def test_backup_waits_for_a_server_that_has_just_started(back_up, tmp_path, monkeypatch):
