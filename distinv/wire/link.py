@@ -45,7 +45,7 @@ from attrs import frozen
 
 from distinv._util.reordering import Reordering
 from distinv.config import Limits, Timing
-from distinv.wire.bottleneck import FLOOR_BYTES, QUEUE_US, Bottleneck
+from distinv.wire.bottleneck import FLOOR_BYTES, QUEUE_US, Bottleneck, Sample
 from distinv.wire.events import Stats
 from distinv.wire.frame import (
     DATA_BYTES,
@@ -130,6 +130,8 @@ class _Segment(msgspec.Struct):
     """Number of bytes that remained in the queue when this segment was cut."""
     offset: int
     """Number of bytes in all earlier segments of the stream."""
+    ahead_bytes: int
+    """Number of bytes in flight when this segment was first sent, including its own."""
     retransmitted: bool = False
 
 
@@ -272,8 +274,10 @@ class LinkSender:
             chunks.append(encode_data(self.epoch, seq, payload))
             room -= DATA_BYTES + size
             offset = self._acked_bytes + self._in_flight_bytes
-            flight.append(_Segment(payload, now, now, stream.waiting_bytes, offset))
             self._in_flight_bytes += size
+            flight.append(
+                _Segment(payload, now, now, stream.waiting_bytes, offset, self._in_flight_bytes)
+            )
             seq += 1
         if seq > first:
             self._probe_at = now + self._probe_wait_us()
@@ -347,14 +351,11 @@ class LinkSender:
         acked_bytes = before_bytes - self._in_flight_bytes
         self._acked_bytes += acked_bytes
         if before_bytes > FLOOR_BYTES // 2:
-            last_sent_at = max(segment.sent_at, (retransmitted or segment).sent_at)
-            self._bottleneck.on_ack(
-                acked_bytes=acked_bytes,
-                flight_bytes=before_bytes,
-                sample_us=now - last_sent_at,
-                shortest_us=self._shortest_us,
-                now=now,
-            )
+            if retransmitted:
+                self._bottleneck.on_repaired(acked_bytes, before_bytes)
+            else:
+                sample = Sample(acked_bytes, now - segment.sent_at, segment.ahead_bytes)
+                self._bottleneck.on_ack(sample, before_bytes, now)
         if segment.bytes_after:
             self.transfer.advance(now)
         elif self.transfer.is_open:
@@ -392,11 +393,17 @@ class LinkSender:
         most = min(EXTENDED_WINDOWS * limits.link_window_bytes, limits.link_reorder_bytes)
         self._extension_bytes = max(0, min(extension, most - limits.link_window_bytes))
 
+    def _swing_us(self) -> int:
+        """Return the time by which a round trip on a slow line may exceed the average."""
+        if self.round_trip_us <= QUEUE_US:
+            return self._smoothed_us // 2  # A longer wait would leave a short path idle.
+        return min(self.round_trip_us * 3 // 2, 3 * QUEUE_US)
+
     def _queue_retransmits(self, first: int, count: int, now: int) -> None:
         # Skip segments whose last retransmission may still be in flight.
         settled = now - max(self._timing.link_nak_us // 2, self._smoothed_us)
         if self._bottleneck.is_limiting(self._in_flight_bytes):
-            settled -= 2 * QUEUE_US  # The delay swings around its average.
+            settled -= self._swing_us()
         for seq in range(max(first, self._base), min(first + count, self._next)):
             segment = self._in_flight[seq - self._base]
             if not segment.retransmitted or segment.sent_at <= settled:

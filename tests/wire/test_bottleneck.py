@@ -4,47 +4,76 @@ import pytest
 from lossy_network import SECOND, Faults, Network, pair
 
 from distinv.transport.api import Address
-from distinv.wire.bottleneck import FLOOR_BYTES, UNLIMITED, Bottleneck
+from distinv.wire.bottleneck import FLOOR_BYTES, UNLIMITED, Bottleneck, Sample
+
+FITTING_BYTES = 18_750
+"""The bytes that cross 1 Mbit/s in a round trip of 100 ms and a queue of 50 ms."""
 
 
-def acknowledge(bottleneck: Bottleneck, count: int, delay_us: int, size: int = 1_250) -> None:
-    """Acknowledge every 10 ms, on a path with a round trip of 100 ms."""
-    for number in range(count):
-        bottleneck.on_ack(
-            acked_bytes=size,
-            flight_bytes=200_000,
-            sample_us=100_000 + delay_us,
-            shortest_us=100_000,
-            now=number * 10_000,
-        )
+class Path:
+    """A path with a round trip of 100 ms, which acknowledges every 10 ms."""
+
+    def __init__(self) -> None:
+        self.bottleneck = Bottleneck(50_000)
+        self.now = 0
+        self.acknowledge(1, delay_us=0)
+
+    def acknowledge(
+        self, count: int, *, delay_us: int, size: int = 1_250, flight: int = 200_000
+    ) -> int:
+        """Return the limit after `count` acknowledgements."""
+        for _ in range(count):
+            self.now += 10_000
+            self.bottleneck.on_ack(Sample(size, 100_000 + delay_us, flight), flight, self.now)
+        return self.bottleneck.limit_bytes
 
 
 def test_bottleneck_follows_the_rate_of_the_line_until_the_queue_is_gone() -> None:
-    bottleneck = Bottleneck(50_000)
-    acknowledge(bottleneck, 4, delay_us=80_000)
-    assert bottleneck.limit_bytes == 18_750
-    acknowledge(bottleneck, 200, delay_us=0)
-    assert bottleneck.limit_bytes == UNLIMITED
+    path = Path()
+    assert path.acknowledge(8, delay_us=80_000) == FITTING_BYTES
+    assert path.acknowledge(200, delay_us=0) == UNLIMITED
 
 
 def test_bottleneck_ignores_a_busy_receiver() -> None:
-    bottleneck = Bottleneck(50_000)
-    acknowledge(bottleneck, 20, delay_us=300_000, size=64_000)
-    assert bottleneck.limit_bytes == UNLIMITED
+    assert Path().acknowledge(20, delay_us=300_000, size=64_000) == UNLIMITED
+
+
+def test_bottleneck_ignores_a_few_late_acknowledgements() -> None:
+    path = Path()
+    for _ in range(10):
+        assert path.acknowledge(3, delay_us=300_000) == UNLIMITED
+        path.acknowledge(1, delay_us=0)
+
+
+def test_bottleneck_ignores_a_window_that_nearly_fits() -> None:
+    assert Path().acknowledge(20, delay_us=140_000, flight=30_000) == UNLIMITED
 
 
 def test_bottleneck_ignores_a_delay_that_a_small_window_cannot_cause() -> None:
-    bottleneck = Bottleneck(50_000)
-    for now in range(0, SECOND, 10_000):
-        bottleneck.on_ack(acked_bytes=1, flight_bytes=9, sample_us=SECOND, shortest_us=1, now=now)
-        bottleneck.on_requested(1, 9)
-    assert bottleneck.limit_bytes == UNLIMITED
+    path = Path()
+    for _ in range(100):
+        path.bottleneck.on_requested(1, 9)
+        assert path.acknowledge(1, delay_us=SECOND, size=1, flight=9) == UNLIMITED
 
 
 def test_bottleneck_recovers_from_a_longer_route() -> None:
-    bottleneck = Bottleneck(50_000)
-    acknowledge(bottleneck, 100, delay_us=300_000)
-    assert bottleneck.limit_bytes > 2 * FLOOR_BYTES
+    path = Path()
+    path.acknowledge(8, delay_us=80_000)
+    assert path.acknowledge(100, delay_us=300_000, flight=FITTING_BYTES) >= 2 * FITTING_BYTES
+
+
+def test_bottleneck_leaves_the_floor_if_the_delay_remains() -> None:
+    path = Path()
+    assert path.acknowledge(8, delay_us=300_000, size=200) == FLOOR_BYTES
+    assert path.acknowledge(8, delay_us=300_000, size=200, flight=FLOOR_BYTES) > FLOOR_BYTES
+
+
+def test_bottleneck_shrinks_once_for_a_loss_behind_a_queue() -> None:
+    path = Path()
+    path.acknowledge(8, delay_us=80_000)
+    for _ in range(2):
+        path.bottleneck.on_repaired(1, FITTING_BYTES)
+        assert path.bottleneck.limit_bytes == FITTING_BYTES * 3 // 4
 
 
 @pytest.mark.parametrize("outage_us", [0, SECOND])

@@ -1,0 +1,31 @@
+"""A bulk transfer uses the capacity of each typical line, and crosses it about once."""
+
+import pytest
+
+from benchmarks.failures.lines import RATIO_MAX
+from benchmarks.harness.virtual_lines import LINES, transfer
+
+BEST_SECONDS = {
+    "LAN": 0.02,
+    "lossy Wi-Fi": 0.70,
+    "mobile data": 1.43,
+    "DSL, deep buffer": 8.93,
+    "DSL, shallow buffer": 14.40,
+    "fast DSL, shallow buffer": 2.71,
+    "step in the delay": 2.41,
+    "step during the transfer": 4.55,
+    "slow branch": 19.19,
+}
+"""Virtual time for 2 MB with the faster of 0.7.0 and 0.8.0, from `benchmarks.failures.lines`."""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", LINES)
+def test_bulk_transfer_is_not_throttled(name: str) -> None:
+    outcome = transfer(LINES[name], messages=20, seed=1)
+    assert outcome.seconds <= RATIO_MAX * BEST_SECONDS[name]
+    assert outcome.times_carried < 1.4
+
+
+def test_short_transfer_does_not_flood_a_shallow_buffer() -> None:
+    assert transfer(LINES["DSL, shallow buffer"], messages=1, seed=1).times_carried < 1.5
