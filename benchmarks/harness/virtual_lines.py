@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from random import Random
+from statistics import median
 
 from attrs import frozen
 
@@ -52,12 +53,15 @@ class Outcome:
     seconds: float
     times_carried: float
     """The bytes that reached the receiver, as a multiple of the messages' size."""
+    queue_ms: float
+    """The median time that the sender's packets waited in the line's buffer."""
 
 
 class _Direction:
     def __init__(self, line: Line, random: Random) -> None:
         self.step_at = NEVER
         self.carried_bytes = 0
+        self.waits_us: list[int] = []
         self._line = line
         self._random = random
         self._free_at = 0
@@ -76,6 +80,7 @@ class _Direction:
             self._jitter_us = int(self._random.expovariate(1) * line.jitter_ms * MS)
             self._jitter_ends_at = now + _JITTER_LASTS_US
         self.carried_bytes += size_bytes
+        self.waits_us.append(max(0, self._free_at - now))
         self._free_at = max(self._free_at, now) + 8 * size_bytes // line.mbit
         round_trip_ms = line.round_trip_ms
         if line.earlier_round_trip_ms and now < self.step_at:
@@ -136,6 +141,7 @@ def transfer(line: Line, *, messages: int, seed: int) -> Outcome:
     return Outcome(
         seconds=(network.now - began) / SECOND,
         times_carried=forward.carried_bytes / (messages * MESSAGE_BYTES),
+        queue_ms=median(forward.waits_us) / MS,
     )
 
 

@@ -58,19 +58,22 @@ class _Bandwidth:
         self.bytes_per_s = 0
         self._rates: deque[int] = deque(maxlen=_RATE_SAMPLES)
         self._since: int | None = None
+        self._interval_us = _RATE_INTERVAL_US
         self._bytes = 0
 
     def interrupt(self) -> None:
         self._since = None
 
-    def count(self, acked_bytes: int, now: int) -> None:
+    def count(self, sample: Sample, now: int) -> None:
         if self._since is not None:
-            self._bytes += acked_bytes
-            if now - self._since < _RATE_INTERVAL_US:
+            self._bytes += sample.acked_bytes
+            if now - self._since < self._interval_us:
                 return
             self._rates.append(self._bytes * SECOND // (now - self._since))
             if len(self._rates) > 1:  # A single rate may span a pause.
                 self.bytes_per_s = max(self._rates)
+                # Jitter bunches acknowledgements, so short intervals overestimate the rate.
+                self._interval_us = max(_RATE_INTERVAL_US, sample.round_trip_us)
         self._since = now
         self._bytes = 0
 
@@ -97,7 +100,7 @@ class Bottleneck:
 
     def on_ack(self, sample: Sample, flight_bytes: int, now: int) -> None:
         """Adjust the limit. `flight_bytes` includes the bytes that were just acknowledged."""
-        self._bandwidth.count(sample.acked_bytes, now)
+        self._bandwidth.count(sample, now)
         self._update_delays(sample)
         self._credit(sample.acked_bytes, flight_bytes)
         if sample.acked_bytes == flight_bytes:
@@ -144,8 +147,14 @@ class Bottleneck:
             own_us = sample.ahead_bytes * SECOND // self._bandwidth.bytes_per_s
             # The margin allows for a bandwidth that is overestimated.
             if current_us > own_us * 3 // 2:
-                self._base_us = max(self._base_us, current_us - own_us)
+                self._raise_base(current_us - own_us)
         self._is_late = current_us - self._base_us > QUEUE_US
+
+    def _raise_base(self, base_us: int) -> None:
+        """Adopt a longer path, which holds more bytes."""
+        rise_us = max(0, base_us - self._base_us)
+        self._base_us += rise_us
+        self._set_limit(self.limit_bytes + self._bandwidth.bytes_per_s * rise_us // SECOND)
 
     def _has_queue(self, sample: Sample, flight_bytes: int) -> bool:
         if sample.acked_bytes > _TRICKLE_BYTES or not self._bandwidth.bytes_per_s:

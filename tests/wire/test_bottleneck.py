@@ -56,6 +56,10 @@ def test_bottleneck_ignores_a_delay_that_a_small_window_cannot_cause() -> None:
         assert path.acknowledge(1, delay_us=SECOND, size=1, flight=9) == UNLIMITED
 
 
+def test_bottleneck_ignores_a_window_that_is_acknowledged_at_once() -> None:
+    assert Path().acknowledge(20, delay_us=SECOND, size=20_000, flight=20_000) == UNLIMITED
+
+
 def test_bottleneck_recovers_from_a_longer_route() -> None:
     path = Path()
     path.acknowledge(8, delay_us=80_000)

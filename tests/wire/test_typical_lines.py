@@ -3,7 +3,7 @@
 import pytest
 
 from benchmarks.failures.lines import RATIO_MAX
-from benchmarks.harness.virtual_lines import LINES, transfer
+from benchmarks.harness.virtual_lines import LINES, Line, transfer
 
 BEST_SECONDS = {
     "LAN": 0.02,
@@ -29,3 +29,18 @@ def test_bulk_transfer_is_not_throttled(name: str) -> None:
 
 def test_short_transfer_does_not_flood_a_shallow_buffer() -> None:
     assert transfer(LINES["DSL, shallow buffer"], messages=1, seed=1).times_carried < 1.5
+
+
+@pytest.mark.slow
+def test_jitter_does_not_hide_the_queue_in_a_deep_buffer() -> None:
+    line = Line(mbit=1, round_trip_ms=60, jitter_ms=20, buffer_ms=5_000)
+    assert transfer(line, messages=30, seed=1).queue_ms < 500
+
+
+@pytest.mark.slow
+def test_limit_follows_a_much_longer_route() -> None:
+    line = Line(
+        mbit=2, round_trip_ms=600, buffer_ms=2_000, earlier_round_trip_ms=20, step_after_ms=1_500
+    )
+    unlimited_seconds = 9.2
+    assert transfer(line, messages=20, seed=1).seconds <= RATIO_MAX * unlimited_seconds
