@@ -87,6 +87,8 @@ class StockCopy:
         """Encoded `_Quantities` by SKU and location. Objects would need twice the memory."""
         self.short_levels: list[tuple[str, str]] = []
         """The SKU and location of each level that has a shortfall, sorted."""
+        self.waiting_levels: set[tuple[str, str]] = set()
+        """The SKU and location of each level that backorders are waiting for."""
         self._buffer = bytearray()
         """Space for encoding a level. A copy of it has no spare capacity."""
         self._recent: deque[HistoryRow] = deque(maxlen=RECENT_ROWS)
@@ -201,6 +203,10 @@ class StockCopy:
         self._levels.setdefault(row.sku, {})[intern(row.location)] = bytes(self._buffer)
         if row.shortfall or self.short_levels:
             self._update_short_levels(row)
+        if row.waiting:
+            self.waiting_levels.add((row.sku, row.location))
+        elif self.waiting_levels:
+            self.waiting_levels.discard((row.sku, row.location))
         run_out = self._run_out.get(row.location)
         if run_out is not None:
             run_out.discard(row.sku)
@@ -246,6 +252,10 @@ class StockCopy:
     def levels(self, sku: str) -> list[Level]:
         """Return an item's levels, sorted by location."""
         return [self.level(sku, location) for location in sorted(self._levels.get(sku, ()))]
+
+    def locations_of(self, sku: str) -> list[str]:
+        """Return the locations at which an item has a level."""
+        return list(self._levels.get(sku, ()))
 
     def available(self, sku: str, names: Iterable[str] | None = None, keep: int = 0) -> int:
         """Return the units that can be sold from the named locations, or from all."""

@@ -17,7 +17,7 @@ from distinv.api.history.movements import Balance, Movement
 from distinv.inventory.protocol.causes import SOLD
 from distinv.inventory.protocol.kinds import Kind
 
-_LONG_AGO_US = -(2**63)
+LONG_AGO_US = -(2**63)
 
 
 class _Sale(msgspec.Struct, eq=False, gc=False):
@@ -129,7 +129,7 @@ class SalesTally:
 
         for movement in movements:
             balance = movement.balance
-            time_us = _time_of(command, movement.effect)
+            time_us = time_of(command, movement.effect)
             if time_us <= self.first_moved_us.get(balance.location, time_us):
                 self.first_moved_us[balance.location] = time_us
             units = -movement.breakdown.get(SOLD, 0)
@@ -139,7 +139,7 @@ class SalesTally:
             if not original:
                 sale_at(time_us).add(balance, units)
             elif original not in self._by_seq:
-                sale_at(_LONG_AGO_US).add(balance, units)
+                sale_at(LONG_AGO_US).add(balance, units)
             else:
                 if original not in mistakes:
                     mistakes[original] = _Mistake(self._by_seq[original])
@@ -148,6 +148,6 @@ class SalesTally:
         return list(sales.values())
 
 
-def _time_of(command: PastCommand, effect: PastEffect) -> int:
+def time_of(command: PastCommand, effect: PastEffect) -> int:
     stated_us = effect.about.occurred_at_us
     return command.time_us if stated_us is None else min(stated_us, command.time_us)

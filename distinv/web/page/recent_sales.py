@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from decimal import Decimal
 from fractions import Fraction
@@ -14,6 +14,7 @@ from attrs import frozen
 
 from distinv.api.backend import Backend
 from distinv.api.history import reading
+from distinv.api.history.availability import Availability, AvailabilityTally, Span
 from distinv.api.history.commands import PastCommand
 from distinv.api.history.features import Feature, supports
 from distinv.api.history.movements import MovementReader, servers_too_old
@@ -27,6 +28,8 @@ from distinv.files.export.cancellations import count_cancellations_as_sales
 from distinv.model import Item
 
 DAYS = 28
+DAYS_MIN = 7
+"""A rate is based on at least a week, so that one good day does not set it."""
 _DAY_US = 24 * 3600 * SECOND
 _CLOCK_ERROR_US = 60 * SECOND
 """An estimate of the cluster time may go back this far without causing a new reading."""
@@ -49,6 +52,10 @@ class RecentSales:
     by_sku: Mapping[str, Sequence[Sold]]
     opened_us: Mapping[str, int]
     """The first movement of each location that is new. "" stands for a new inventory."""
+    availability: Mapping[str, Mapping[str, Availability]]
+    """The levels that have moved, by SKU and location."""
+    senders: Collection[str]
+    """The locations that may have transferred goods."""
 
     def amount(self, item: Item, location: str) -> Decimal:
         """Return the amount sold at a location, or at all. Former units cannot be converted."""
@@ -62,6 +69,53 @@ class RecentSales:
         """Return the days that the sales cover. A few hours count as a whole day's trade."""
         since_us = max(self.since_us, self.opened_us.get(location, 0))
         return Fraction(max(_DAY_US, self.until_us - since_us), _DAY_US)
+
+    def sent(self, item: Item, location: str) -> Decimal:
+        """Return the amount that a location has transferred to others."""
+        total = Decimal(0)
+        level = self.availability.get(item.sku, {}).get(location)
+        for time_us, balance, units in level.sent if level else ():
+            assert balance.measure is not None
+            if time_us >= self.since_us and balance.measure.unit == item.unit:
+                total += Decimal(units).scaleb(-balance.measure.scale)
+        return total
+
+    def days_on_sale(self, sku: str, location: str, closed: Collection[str] = ()) -> Fraction:
+        """Return the days on which an item was in stock or sold, at a location or at any.
+
+        Stock at the `closed` locations does not count. Levels that have not moved are unknown.
+        """
+        levels = self.availability.get(sku, {})
+        if location:
+            levels = {location: levels[location]} if location in levels else {}
+        spans: list[Span] = []
+        for name, level in levels.items():
+            if name in closed:
+                spans += map(Span, level.sales, level.sales)
+            else:
+                spans += level.on_sale
+        return self._days_of(spans)
+
+    def longest_period(self) -> Fraction:
+        """Return the days on sale of an item that was always in stock."""
+        return self._days_of([Span(self.since_us, self.until_us)])
+
+    def _days_of(self, spans: Iterable[Span]) -> Fraction:
+        """Count the days that the spans touch, from the start of the earliest span.
+
+        Days are counted back from `until_us`, so that they need no time zone.
+        """
+        touched = 0  # Bit n stands for the day that ended n days ago.
+        oldest_us = 0
+        for first_us, last_us in spans:
+            if last_us < self.since_us:
+                continue
+            first_age_us = max(0, self.until_us - max(first_us, self.since_us))
+            last_age_us = max(0, self.until_us - last_us)
+            touched |= (2 << (first_age_us // _DAY_US)) - (1 << (last_age_us // _DAY_US))
+            oldest_us = max(oldest_us, first_age_us)
+        missed_days = touched.bit_length() - touched.bit_count()
+        return Fraction(max(oldest_us - missed_days * _DAY_US, DAYS_MIN * _DAY_US), _DAY_US)
 
 
 class SalesReader:
@@ -85,9 +139,17 @@ class SalesReader:
             progress = _Progress(backend, position, after_seq, since_us)
         self._progress = progress
         progress.tally.advance(after_seq, since_us)
+        progress.availability.advance(after_seq)
         await progress.read_to(backend, position, now_us)
         amounts = await _amounts(progress.tally)
-        return RecentSales(position.seq, since_us, now_us, amounts, progress.opened_us(after_seq))
+        for _ in progress.availability.refresh():
+            await checkpoint()
+        availability = dict(progress.availability.by_sku)
+        opened_us = progress.opened_us(after_seq)
+        senders = {balance.location for balance in progress.availability.senders}
+        return RecentSales(
+            position.seq, since_us, now_us, amounts, opened_us, availability, senders
+        )
 
 
 class _Progress:
@@ -95,6 +157,7 @@ class _Progress:
 
     def __init__(self, backend: Backend, position: Position, after_seq: int, since_us: int) -> None:
         self.tally = SalesTally(since_us)
+        self.availability = AvailabilityTally()
         self.needs_after = after_seq
         """The seq after which the history must still be readable."""
         self._reader = MovementReader(backend, after_seq)
@@ -122,7 +185,8 @@ class _Progress:
                 await self._add(originals, command)
                 await checkpoint()
         self._seq = max(self._seq, position.seq)
-        await self._reader.find_first_measures(chain.from_iterable(self.tally.sold.values()))
+        sellers = chain.from_iterable(self.tally.sold.values())
+        await self._reader.find_first_measures(chain(sellers, self.availability.senders))
         self._reader.start_next_range(self._seq)
         self.needs_after = self._seq
 
@@ -132,6 +196,7 @@ class _Progress:
         movements = await self._reader.read(command)
         await count_cancellations_as_sales(originals, command, movements)
         self.tally.add(command, movements)
+        self.availability.add(command, movements)
         for balance in self._reader.balances[known:]:
             if balance.opening:
                 self._stocked.add(balance.location)

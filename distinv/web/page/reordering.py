@@ -6,7 +6,6 @@ from collections.abc import Iterator
 from decimal import Decimal
 from fractions import Fraction
 from functools import partial
-from math import floor
 from typing import NamedTuple
 
 import anyio
@@ -17,7 +16,7 @@ from distinv.api.backend import backend_of
 from distinv.api.stock_copy import StockCopy
 from distinv.config import SECOND
 from distinv.errors import Unavailable
-from distinv.model import datetime_of
+from distinv.model import Item, datetime_of
 from distinv.web.downloads import while_connected
 from distinv.web.page.listing import ROWS, Row, Table, cooperatively, page_number
 from distinv.web.page.overview import Stock, stock_of
@@ -25,6 +24,8 @@ from distinv.web.page.recent_sales import DAYS, STEP_ITEMS, RecentSales, SalesRe
 from distinv.web.page.visit import PageRoute, Visit
 
 _REUSE_US = 300 * SECOND
+_SEARCH_CHARS_MAX = 100
+_NOTHING = Decimal(0)
 
 
 class Supply(NamedTuple):
@@ -34,6 +35,10 @@ class Supply(NamedTuple):
     stock: Stock
     sold: Decimal
     unsellable: dict[str, int]
+    period: Decimal
+    """The days on which the item was in stock or sold."""
+    sent: Decimal
+    """The amount that a depot has sent to other locations."""
 
 
 class Reordering:
@@ -53,16 +58,17 @@ class Reordering:
         visit.stop_if_unchanged()
         if "if-none-match" in visit.headers:
             # A live update takes only the notices. The rows stay put while someone orders by them.
-            return visit.render("reorder", rows=None)
+            return visit.render("reorder", rows=None, text=_search_text(visit))
         return await while_connected(visit.request.receive, partial(self._render, visit))
 
     async def _render(self, visit: Visit) -> Response:
         sales = await self._sales(visit)
-        rows = await supplies(visit.stock.copy, sales, visit.location)
+        rows = await _matching_supplies(visit, sales)
         page, pages = page_number(visit, len(rows))
         return visit.render(
             "reorder",
             rows=rows[(page - 1) * ROWS : page * ROWS],
+            text=_search_text(visit),
             page=page,
             pages=pages,
             days=_in_tenths(sales.days(visit.location)),
@@ -73,11 +79,10 @@ class Reordering:
     async def table(self, visit: Visit) -> Table:
         _ = visit.language
         sales = await self._sales(visit)
-        found = await supplies(visit.stock.copy, sales, visit.location)
-        period = _in_tenths(sales.days(visit.location))
+        found = await _matching_supplies(visit, sales)
 
         def rows() -> Iterator[Row]:
-            for days, stock, sold, unsellable in found:
+            for days, stock, sold, unsellable, period, _sent in found:
                 item = stock.item
                 units = stock.available, sum(unsellable.values()), stock.waiting, stock.oversold
                 labels = item.sku, item.name, item.unit, visit.location
@@ -106,24 +111,86 @@ class Reordering:
             return latest
 
 
-async def supplies(copy: StockCopy, sales: RecentSales, location: str) -> list[Supply]:
-    """Return the items that were sold: the shortest supply first, and then the best seller."""
-    period = sales.days(location)
+def _search_text(visit: Visit) -> str:
+    return visit.query.get("q", "").strip()[:_SEARCH_CHARS_MAX]
+
+
+async def _matching_supplies(visit: Visit, sales: RecentSales) -> list[Supply]:
+    return await supplies(visit.stock.copy, sales, visit.location, _search_text(visit))
+
+
+async def supplies(
+    copy: StockCopy, sales: RecentSales, location: str, text: str = ""
+) -> list[Supply]:
+    """Return the items in demand that match a text: the shortest supply first, then by sales."""
     closed = sorted(name for name in copy.locations if not copy.is_sellable(name))
+    sent_by_sku = await _sent_by_depot(copy, sales, location)
+    awaited = {sku for sku, place in copy.waiting_levels if location in ("", place)}
+    skus = list(dict.fromkeys([*sales.by_sku, *sent_by_sku, *awaited]))
+    if text:
+        _total, matches = copy.find(text, "all", 0, len(copy.items))
+        skus = list({item.sku for item in matches}.intersection(skus))
     rows = []
-    for number, sku in enumerate(sales.by_sku):
+    for number, sku in enumerate(skus):
         if not number % STEP_ITEMS:
             await checkpoint()
         item = copy.items.get(sku)
-        if item is None or item.discontinued:
+        if item is None:
             continue
         sold = sales.amount(item, location)
-        if not sold:
+        sent = sent_by_sku.get(sku, _NOTHING)
+        if sku not in awaited and (item.discontinued or not (sold or sent)):
             continue
         stock = stock_of(copy, item, location)
-        days = period * Fraction(item.from_units(stock.available)) / Fraction(sold)
-        rows.append(Supply(_in_tenths(days), stock, sold, _unsellable_units(copy, sku, closed)))
+        if sent:  # A depot can send its goods even if it may not sell them.
+            stock = stock._replace(available=copy.level(sku, location).available)
+        period = _period(copy, sales, sku, location, closed)
+        days = _days_of_supply(item, stock.available, sold + sent, period)
+        unsellable = _unsellable_units(copy, sku, closed)
+        rows.append(Supply(days, stock, sold, unsellable, _in_tenths(period), sent))
     return sorted(rows, key=lambda row: (row.days, -row.sold, row.stock.item.sku))
+
+
+async def _sent_by_depot(copy: StockCopy, sales: RecentSales, location: str) -> dict[str, Decimal]:
+    """Return a location's outgoing transfers by SKU, if it sends more than it sells.
+
+    A branch that passes on some spare goods does not need them again.
+    """
+    if location not in sales.senders:
+        return {}
+    sent = {}
+    sold = _NOTHING
+    for number, sku in enumerate(sales.availability):
+        if not number % STEP_ITEMS:
+            await checkpoint()
+        if item := copy.items.get(sku):
+            sent[sku] = sales.sent(item, location)
+            sold += sales.amount(item, location)
+    return sent if sum(sent.values()) > sold else {}
+
+
+def _period(
+    copy: StockCopy, sales: RecentSales, sku: str, location: str, closed: list[str]
+) -> Fraction:
+    """Return the days by which an item's sales are divided."""
+    ignored = () if location else closed
+    moved = sales.availability.get(sku, {})
+    for name in [location] if location else copy.locations_of(sku):
+        if name not in moved and name not in ignored:
+            level = copy.level(sku, name)
+            if level.on_hand > level.shortfall:
+                return sales.longest_period()
+    return sales.days_on_sale(sku, location, ignored)
+
+
+def _days_of_supply(item: Item, available: int, demand: Decimal, period: Fraction) -> Decimal:
+    if not demand:  # Customers are waiting for the item.
+        return _NOTHING
+    # Integers are several times faster than arithmetic with fractions.
+    numerator, denominator = demand.as_integer_ratio()
+    supply = available * denominator * period.numerator
+    tenths = 10 * supply // (numerator * 10**item.scale * period.denominator)
+    return Decimal(tenths).scaleb(-1)
 
 
 def _unsellable_units(copy: StockCopy, sku: str, closed: list[str]) -> dict[str, int]:
@@ -134,4 +201,4 @@ def _unsellable_units(copy: StockCopy, sku: str, closed: list[str]) -> dict[str,
 
 def _in_tenths(days: Fraction) -> Decimal:
     """Round down, so that less than a week never reads as 7 days."""
-    return Decimal(floor(days * 10)).scaleb(-1)
+    return Decimal(10 * days.numerator // days.denominator).scaleb(-1)
