@@ -20,6 +20,8 @@ from distinv.model import Question
 UNUSED_COLUMN = "unused_column"
 UNUSED_TIME = "unused_time"
 """The kinds of doubt about a column whose checks continue after a confirmation."""
+UNUSED_NAMES = "unused_names"
+"""The kind of doubt about a column that seems to name the items."""
 ALREADY_IN_STOCK = "already_in_stock"
 """The kind of doubt about the lines of one file, of which a layout records nothing."""
 
@@ -29,7 +31,7 @@ _NEW = "new."
 
 def stays_checked(doubt: Question) -> bool:
     """Return whether confirming a preview only acknowledges the doubt."""
-    return doubt.kind in (UNUSED_COLUMN, UNUSED_TIME, ALREADY_IN_STOCK)
+    return doubt.kind in (UNUSED_COLUMN, UNUSED_TIME, UNUSED_NAMES, ALREADY_IN_STOCK)
 
 
 def acknowledgement_of(subject: str) -> str:

@@ -192,6 +192,7 @@ class FirstPass:
             self.notes[OMITS_DATED_COUNTS] = None
         else:
             self.notes[_TIME_IGNORED] = None
+            self.table.has_dropped_times |= not is_blank(row.values["occurred_at"])
             del row.values["occurred_at"]
 
     def _check_same_time(self, row: ImportRow) -> None:

@@ -52,6 +52,8 @@ def open_table(
         opening.finish_opening(table, path, content, "")
         if kind == "orders":
             table.find_date_key()
+        if wanted.amount == "on_hand":
+            table.find_in_stock_key()
     else:
         sources = opening.candidates_of(path, content, options)
         if all(next(rows(0, 0), None) is None for rows in sources.values()):

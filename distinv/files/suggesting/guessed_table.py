@@ -21,10 +21,15 @@ from distinv.files.reading.opening import HEADING_ROWS
 from distinv.files.reading.row_reader import RowReader
 from distinv.files.reading.table import INHERITED, OUTER
 from distinv.files.suggesting.columns import find_columns
-from distinv.files.suggesting.headings import LOTS, direction_of, matches
+from distinv.files.suggesting.headings import LOTS, direction_of, matches, says_in_stock
 from distinv.files.suggesting.missing_columns import missing_questions
 from distinv.files.suggesting.places import mentions_place, mentions_stock
-from distinv.files.suggesting.roles_by_values import are_days, column_with_skus, find_date
+from distinv.files.suggesting.roles_by_values import (
+    are_days,
+    are_stock_figures,
+    column_with_skus,
+    find_date,
+)
 from distinv.files.suggesting.row_checks import sample_rows
 from distinv.files.suggesting.statuses import MEANINGS, USUAL, meaning_of
 from distinv.files.suggesting.topics import is_lot_detail, names_lot, names_price
@@ -40,6 +45,8 @@ class GuessedTable(WatchedTable):
 
     is_draft: bool = False
     """Whether a person will correct the layout, so that ambiguous headings raise no error."""
+    reads_in_stock: bool = False
+    """Whether a column such as `In stock` stands in for a missing quantity on hand."""
     _harmless_statuses: dict[str, list[str]] = field(factory=dict)
     """The words in each status column of a delivery, if every line is booked."""
     _date_key: str | None = None
@@ -56,7 +63,10 @@ class GuessedTable(WatchedTable):
         while True:
             try:
                 chosen = Columns([*headings], self.wanted).choose(given)
-                return find_columns(chosen, self.locations, create=self.options.create is True)
+                columns = find_columns(chosen, self.locations, create=self.options.create is True)
+                if self.reads_in_stock:
+                    _add_in_stock(columns)
+                return columns
             except AnswerNeeded as error:
                 answered = {**first_roles(error.questions), **given}
                 if not self.is_draft or answered == given:
@@ -70,6 +80,16 @@ class GuessedTable(WatchedTable):
         rows = [[cells.get(key) for key in keys] for cells in objects]
         if found := find_date(self.find_columns(keys), rows):
             self._date_key = keys[found["date"]]
+
+    def find_in_stock_key(self) -> None:
+        """Read a JSON key such as `in_stock` if it has quantities, and no object has another."""
+        first = next(self.source(0, 0), None)
+        key = next(filter(says_in_stock, first.cells if first else ()), None)
+        if key is None:
+            return
+        key_sets = {tuple(row.cells)[:COLUMNS_MAX] for row in self.source(0, 0)}
+        if all("on_hand" in self.find_columns(keys).missing for keys in sorted(key_sets)):
+            self.reads_in_stock = are_stock_figures(row.cells.get(key) for row in self.source(0, 0))
 
     def suggest(self, columns: Columns) -> Layout:
         """Return the layout for these columns, and record which of its roles are guesses."""
@@ -303,6 +323,13 @@ class GuessedTable(WatchedTable):
         """
         rows = ((reader.columns, cells) for _, reader, cells, _ in self._lines())
         return column_with_skus(rows, skus, least, short_ids=short_ids)
+
+
+def _add_in_stock(columns: Columns) -> None:
+    """Read the only column such as `In stock`, if no other one has the stock."""
+    found = [position for position in columns.unused if says_in_stock(columns.headings[position])]
+    if len(found) == 1 and "on_hand" in columns.missing:
+        columns.assign("on_hand", *found)
 
 
 def _find_lots(columns: Columns) -> bool:

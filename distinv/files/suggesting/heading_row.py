@@ -25,7 +25,7 @@ from distinv.files.reading.table import Table
 from distinv.files.suggesting.guessed_table import GuessedTable
 from distinv.files.suggesting.headings import matches
 from distinv.files.suggesting.missing_columns import is_number, missing_questions
-from distinv.files.suggesting.roles_by_values import are_scans
+from distinv.files.suggesting.roles_by_values import are_scans, are_stock_figures
 from distinv.layout import IGNORE
 
 
@@ -56,7 +56,7 @@ def find_heading_row(sources: Mapping[str, Rows], blank: GuessedTable) -> Guesse
         return _by_listed_roles(listed, source, blank)
     if _is_lone_barcode(first_row):  # A scanner writes no headings.
         return _by_listed_roles(["sku"], source, blank)
-    return _by_likeliest_headings(sources, blank)
+    return _by_in_stock(sources, blank) or _by_likeliest_headings(sources, blank)
 
 
 # --- known headings ---------------------------------------------------------------------------
@@ -90,6 +90,20 @@ def _by_known_headings(sources: Mapping[str, Rows], blank: GuessedTable) -> Gues
         raise errors_by_width[widest_error]
     _check_mapped_headings_exist(best)
     return best
+
+
+def _by_in_stock(sources: Mapping[str, Rows], blank: GuessedTable) -> GuessedTable | None:
+    """Return the table whose stock is under a heading like `In stock`, unless that is a flag.
+
+    This is the last resort, so that such a column never competes with another column or sheet.
+    """
+    if blank.wanted.amount != "on_hand":
+        return None
+    table = _by_known_headings(sources, evolve(blank, reads_in_stock=True))
+    if table is None:
+        return None
+    position = table.columns.cells["on_hand"][0]
+    return table if are_stock_figures(table.column(position)) else None
 
 
 def is_unsplit(table: Table, sources: Mapping[str, Rows]) -> bool:

@@ -79,6 +79,11 @@ def matches(role: str, heading: object, groups: int | None = None) -> bool:
     return any(name in group for group in GROUPS[role][:groups])
 
 
+def says_in_stock(heading: str) -> bool:
+    """Return whether a heading is like `In stock`. With a question mark, it heads a yes or no."""
+    return "?" not in heading and without_unit(heading) in words_for("heading_in_stock").keys
+
+
 def direction_of(value: object) -> str | None:
     """Return `in` or `out` for a known direction, or else None.
 

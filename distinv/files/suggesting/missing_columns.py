@@ -13,7 +13,7 @@ from distinv.files.reading.columns import Columns
 from distinv.files.reading.import_rows import ORDER_DETAILS
 from distinv.files.suggesting import places
 from distinv.files.suggesting.columns import system_of
-from distinv.files.suggesting.headings import direction_of, matches
+from distinv.files.suggesting.headings import direction_of, matches, says_in_stock
 from distinv.files.suggesting.systems import System
 from distinv.files.suggesting.topics import topic_of
 from distinv.files.words import flag_of, heading_of, words_for
@@ -79,7 +79,9 @@ def _rank(role: str, heading: str, cells: Sequence[str]) -> int:
     """Put a heading that sounds like the role first, and one with another known meaning last."""
     topic = topic_of(heading)
     if role in _AMOUNTS:
-        has_hint = topic in ("count", "quantity")
+        if topic == "money":
+            return 3
+        has_hint = topic in ("count", "quantity") or says_in_stock(heading)
     elif all(" " in cell.strip() for cell in cells):
         return 2  # These are names, since codes have no spaces.
     else:

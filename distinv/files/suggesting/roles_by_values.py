@@ -9,7 +9,7 @@ from itertools import islice, pairwise
 from typing import Any
 
 from distinv.files.orders.days import FIXED_DATE
-from distinv.files.reading.cell_formats import clean
+from distinv.files.reading.cell_formats import clean, number_of
 from distinv.files.reading.columns import Columns
 from distinv.files.reading.opening import HEADING_ROWS
 from distinv.files.reading.table import Table
@@ -77,6 +77,11 @@ def are_days(heading: str, cells: Sequence[Any]) -> bool:
     filled = [str(cell) for cell in cells if cell]
     dates = [text for text in filled if DATE.match(text) or _SPELLED_DATE.match(text)]
     return 2 * len(dates) >= len(filled)
+
+
+def are_stock_figures(cells: Iterable[Any]) -> bool:
+    """Return whether a column has a number that cannot stand for yes or no."""
+    return any(number_of(str(cell)) not in (None, -1, 0, 1) for cell in cells)
 
 
 def are_scans(table: Table) -> bool:

@@ -122,6 +122,8 @@ def _doubt_recognized_dates(table: Table, columns: list[TimeColumn], now_us: int
     """Add one doubt for all the columns that seem to date the lines, and have no doubt yet."""
     if any(is_acknowledged(column.label, table.layout) for column in columns):
         return
+    if table.kind == "set" and table.has_dated_rows and not table.has_dropped_times:
+        return  # The counts in a stock list use their `occurred_at`.
     doubted = {doubt.subject for doubt in table.doubts}
     unused = [
         column for column in columns if column.label not in doubted and _dates_lines(column, now_us)
@@ -348,11 +350,16 @@ def _names_time_of_lines(heading: str, table: Table) -> bool:
     """Return whether a heading is known to say when the goods were counted or moved."""
     if heading == table.heading_for("occurred_at"):
         return True
+    return is_known_time(heading, of_movements=table.wanted.subject != "stock")
+
+
+def is_known_time(heading: str, *, of_movements: bool) -> bool:
+    """Return whether a heading's words name the time of a count, or also that of a movement."""
     if words_for("time_plain").matches(heading.partition("(")[0]):  # As in `Date (local)`.
         return True
     if words_for("time_of_record", "time_of_count").occurs_in(heading):
         return True
-    return table.wanted.subject != "stock" and words_for("time_of_movement").occurs_in(heading)
+    return of_movements and words_for("time_of_movement").occurs_in(heading)
 
 
 def _as_one(questions: list[Question]) -> Question:

@@ -117,3 +117,32 @@ async def test_stock_list_says_if_a_later_figure_supersedes_it(client, tab):
     await preview(tab, file, "set", typed(10))
     assert "The stock is unchanged" not in await tab.form("book").submit(tab)
     assert await mugs(client) == 17
+
+
+@pytest.mark.parametrize("date", [typed(100), ago(100).date()], ids=["time", "day"])
+async def test_order_dates_are_preselected_with_a_warning_of_the_count(client, tab, date):
+    file = f"Order,Order date,SKU,Qty\nA,{date},MUG,2\n"
+    assert "not yet picked" in await preview(tab, file, "orders")
+    await tab.form("book").submit(tab)
+    assert await mugs(client) == 30
+    assert "not yet picked" in await preview(tab, file.replace("A,", "B,"), "orders")
+    await tab.form("answer").submit(tab, **tab.choice("lines as of now"))
+    await tab.form("book").submit(tab)
+    assert await mugs(client) == 28
+
+
+@pytest.mark.parametrize("date", ["03/04/2020", ago(48).date()], ids=["month", "day of count"])
+async def test_ambiguous_order_dates_are_not_preselected(tab, date):
+    page = await preview(tab, f"Order,Order date,SKU,Qty\nA,{date},MUG,2\n", "orders")
+    assert "as of now" in page
+    assert "on its own day" not in page
+
+
+@pytest.mark.parametrize("is_declined", [False, True])
+async def test_names_are_preselected(client, tab, is_declined):
+    await preview(tab, "Code,Product,Cost,Price,In stock\nPOT,Tea pot,2,5,7\n", "set")
+    if is_declined:
+        await tab.form("answer").submit(tab, **tab.choice("ignore the column"))
+    await tab.form("book").submit(tab)
+    assert (await client.get_item("POT")).name == ("" if is_declined else "Tea pot")
+    assert (await client.level("POT")).on_hand == 7
