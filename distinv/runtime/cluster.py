@@ -491,6 +491,12 @@ def _check_own_addresses(bind: str | None, advertise: str | None, *, has_log: bo
         )
 
 
+def current_key(cluster: Cluster) -> bytes | None:
+    """Return the key that a running server encrypts with, which a rotation can change."""
+    keyring = cluster._engine.context.keyring
+    return None if keyring is None else keyring.keys[0]
+
+
 def _key_and_file(given: bytes | str | os.PathLike[str] | None) -> tuple[bytes | None, Path | None]:
     """Return the cluster key, and the file that it was read from."""
     source = content_or_path(given)

@@ -7,6 +7,7 @@ import gc
 import logging
 import os
 import signal
+import socket
 from collections.abc import AsyncIterator
 from contextlib import ExitStack, suppress
 from functools import partial
@@ -54,6 +55,14 @@ def add_to(commands: Commands) -> None:
         type=expand_home,
         required=True,
         help="directory for the server's persistent data",
+    )
+    parser.add_argument(
+        "--web",
+        metavar="PORT",
+        nargs="?",
+        const="",
+        help="also serve the live page and the HTTP API, on loopback only; if the server has a "
+        "key, every visitor needs a credential (without PORT: 8080 if it is free)",
     )
     parser.add_argument("--name", help="server name (default: the last component of DIR)")
     parser.add_argument(
@@ -125,6 +134,11 @@ def add_to(commands: Commands) -> None:
 def run(options: argparse.Namespace) -> int:
     with output_in_background(), ExitStack() as stack:
         set_up_log(options)
+        page_socket = None
+        if options.web is not None:
+            from distinv.cli.serving.page import listen_for_page
+
+            page_socket = stack.enter_context(listen_for_page(options.web))
         plugins: list[object] = []
         if options.metrics is not None:
             require_extra("metrics", "prometheus_client")
@@ -138,11 +152,14 @@ def run(options: argparse.Namespace) -> int:
             plugins.append(metrics)
         if options.traces:
             plugins.append(stack.enter_context(exported_traces("distinv")))
-        run_on(options.backend, partial(_serve, options, plugins), use_selector=True)
+        run_on(options.backend, partial(_serve, options, plugins, page_socket), use_selector=True)
     return DONE
 
 
-async def _serve(options: argparse.Namespace, plugins: list[object]) -> None:
+async def _serve(
+    options: argparse.Namespace, plugins: list[object], page_socket: socket.socket | None
+) -> None:
+    from distinv.cli.serving.page import PageSupervisor
     from distinv.cli.serving.stopping import stop_signals
     from distinv.runtime.cluster import Cluster
     from distinv.transport.tcp_with_udp import open_udp_and_tcp
@@ -180,6 +197,8 @@ async def _serve(options: argparse.Namespace, plugins: list[object]) -> None:
                 group.start_soon(_stop_on_signal, signals, cluster, group)
                 if options.until_stdin_closes:
                     group.start_soon(_stop_on_end_of_input, cluster)
+                if page_socket is not None:
+                    group.start_soon(PageSupervisor(page_socket, cluster, options).run)
                 group.start_soon(_announce_ready, options, cluster)
                 try:
                     await cluster.serve()

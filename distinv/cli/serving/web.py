@@ -9,7 +9,7 @@ import logging
 import signal
 import socket
 import sys
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from contextlib import ExitStack, nullcontext, suppress
 from importlib.util import find_spec
 from typing import TYPE_CHECKING, Any
@@ -32,6 +32,7 @@ if TYPE_CHECKING:
 
 LOGGER = logging.getLogger("distinv.web")
 
+DEFAULT_BIND = "127.0.0.1:8080"
 _SHUTDOWN_S = 2
 """Time to wait at shutdown before cancelling the remaining requests."""
 _YOUNG_OBJECTS = 50_000
@@ -52,7 +53,7 @@ def add_to(commands: Commands) -> None:
     parser.add_argument(
         "--bind",
         metavar="HOST:PORT",
-        default="127.0.0.1:8080",
+        default=DEFAULT_BIND,
         help="address to listen on; [::]:PORT means all IPv4 and IPv6 addresses",
     )
     parser.add_argument(
@@ -103,9 +104,20 @@ def run(options: argparse.Namespace) -> int:
     if options.backend == "trio":
         raise ConfigError("the HTTP server requires asyncio or uvloop; omit --backend")
     require_web()
-    with listen(options.bind) as listening, output_in_background(), ExitStack() as stack:
+    with listen(options.bind) as listening:
+        serve_on(listening, options, warns_of_rights=True)
+    return DONE
+
+
+def serve_on(
+    listening: socket.socket, options: argparse.Namespace, *, warns_of_rights: bool
+) -> None:
+    """Serve HTTP on an open socket until a signal arrives."""
+    with output_in_background(), ExitStack() as stack:
         set_up_log(options)
         access = _access(options, listening.getsockname()[0])
+        if warns_of_rights and not access["needs_credential"]:
+            _warn_of_rights(options, access["origins"])
         _allow_many_connections()
         if options.traces:
             options.tracer = stack.enter_context(exported_traces("distinv-web"))
@@ -113,7 +125,6 @@ def run(options: argparse.Namespace) -> int:
         with_client(
             options, lambda client: _serve(client, listening, options, access), is_one_shot=False
         )
-    return DONE
 
 
 def require_web() -> None:
@@ -154,17 +165,6 @@ def _access(options: argparse.Namespace, address: str) -> dict[str, Any]:
                 f"--allow-host expects a host name such as shop.example, not {name!r}"
             )
     origins = checked_origins(options.allow_origin)
-    if not needs_credential:
-        risk = (
-            "--trust-proxy gives proxied requests the same rights, so the proxy must "
-            "authenticate every request"
-            if options.trust_proxy
-            else "if you run a proxy or tunnel, use --credentials-only, because proxied requests "
-            "can look like local ones"
-        )
-        LOGGER.warning("requests without a credential have the rights of this process; %s", risk)
-        for origin in sorted(origins):
-            LOGGER.warning("every page of %s has these rights too, through --allow-origin", origin)
     hosts = *LOOPBACK_HOSTS, listen_address(options.bind)[0], *allowed
     return {
         "needs_credential": needs_credential,
@@ -173,6 +173,19 @@ def _access(options: argparse.Namespace, address: str) -> dict[str, Any]:
         "origins": origins,
         "path_prefix": checked_prefix(options.path_prefix),
     }
+
+
+def _warn_of_rights(options: argparse.Namespace, origins: Iterable[str]) -> None:
+    risk = (
+        "--trust-proxy gives proxied requests the same rights, so the proxy must "
+        "authenticate every request"
+        if options.trust_proxy
+        else "if you run a proxy or tunnel, use --credentials-only, because proxied requests "
+        "can look like local ones"
+    )
+    LOGGER.warning("requests without a credential have the rights of this process; %s", risk)
+    for origin in sorted(origins):
+        LOGGER.warning("every page of %s has these rights too, through --allow-origin", origin)
 
 
 def _allow_many_connections() -> None:
