@@ -124,3 +124,10 @@ def test_help_needs_no_option(words: str, usage: str, capsys: pytest.CaptureFixt
         main(words.split())
     assert end.value.code == 0
     assert capsys.readouterr().out.startswith(f"usage: {usage}")
+
+
+def test_import_help_begins_with_the_everyday_options() -> None:
+    (parser,) = [each for each in parsers(make_parser()) if each.prog == "distinv import"]
+    options = re.findall(r"^  (--[\w-]+)", parser.format_help(), re.MULTILINE)
+    assert options[:4] == ["--kind", "--cluster", "--dry-run", "--map"]
+    assert options.count("--dry-run") == 1
