@@ -8,14 +8,14 @@ from collections.abc import Sequence
 from attrs import frozen
 
 from distinv.api import paging
+from distinv.api.backend import backend_of
 from distinv.api.corrections import SALES
 from distinv.client.client import InventoryClient
 from distinv.model import LedgerEntry, Line, Receipt
+from distinv.web.page.booked_rows import SIDE_EFFECTS, BookedRow, read_rows
 
 _PAGE_ROWS = 250
 _TIMEOUT_S = 2.0
-_SIDE_EFFECTS = ("already_counted", "shortfall")
-"""The kinds of ledger entries that only accompany a movement."""
 
 
 @frozen
@@ -29,8 +29,14 @@ class Booking:
     undo_key: str | None = None
     already_counted: Sequence[str] = ()
     """SKUs whose stock the command left unchanged, because a count included the movement."""
-    shortfall_changes: Sequence[Line] = ()
-    """The changes of shortfalls by the command or, if it is undone, by the undo."""
+    rows: Sequence[BookedRow] = ()
+    undo_rows: Sequence[BookedRow] = ()
+
+    @property
+    def notice_rows(self) -> list[BookedRow]:
+        """The rows of the command or of its undo. Those that change a shortfall come first."""
+        rows = self.undo_rows if self.is_undone else self.rows
+        return sorted(rows, key=lambda row: not row.shortfall_change)
 
     @property
     def lines(self) -> list[Line]:
@@ -56,7 +62,8 @@ class Booking:
 async def read_booking(client: InventoryClient, seq: int, *, is_undone: bool = False) -> Booking:
     """Read a command from the ledger. Its notice may be reopened after the command was undone."""
     all_entries = await _entries(client, seq)
-    entries = [entry for entry in all_entries if entry.kind not in _SIDE_EFFECTS]
+    entries = [entry for entry in all_entries if entry.kind not in SIDE_EFFECTS]
+    rows = await read_rows(backend_of(client), all_entries)
     undos = await _undos_of(client, seq)
     last_seq = undos[-1] if undos else seq
     # An undo can itself be undone. The command then counts again, and needs a new undo key.
@@ -67,7 +74,7 @@ async def read_booking(client: InventoryClient, seq: int, *, is_undone: bool = F
             is_undone,
             undo_key=_key_of(last_seq),
             already_counted=_left_unchanged(all_entries),
-            shortfall_changes=_shortfall_changes(all_entries),
+            rows=rows,
         )
     undo_entries = await _entries(client, last_seq)
     return Booking(
@@ -75,7 +82,8 @@ async def read_booking(client: InventoryClient, seq: int, *, is_undone: bool = F
         entries,
         is_undone=True,
         counted_since=_left_unchanged(undo_entries),
-        shortfall_changes=_shortfall_changes(undo_entries),
+        rows=rows,
+        undo_rows=await read_rows(backend_of(client), undo_entries),
     )
 
 
@@ -102,11 +110,6 @@ def _left_unchanged(entries: list[LedgerEntry]) -> list[str]:
         if entry.kind == "already_counted" and not changes[entry.sku, entry.location]
     ]
     return list(dict.fromkeys(skus))
-
-
-def _shortfall_changes(entries: list[LedgerEntry]) -> list[Line]:
-    changes = _changes([entry for entry in entries if entry.kind == "shortfall"])
-    return [Line(sku, delta, location) for (sku, location), delta in changes.items() if delta]
 
 
 def _changes(entries: list[LedgerEntry]) -> Counter[tuple[str, str]]:

@@ -9,11 +9,13 @@ from functools import cache
 from starlette.responses import Response
 
 from distinv._util.times import DAY_END, DAY_START, UnknownZone, parse_time
+from distinv.api.paging import PAGE_ROWS
 from distinv.model import Cursor, LedgerEntry, Page
+from distinv.web.page.booked_rows import SIDE_EFFECTS
 from distinv.web.page.entry_facts import happened_at, shown_note, shown_reference
 from distinv.web.page.language import FormError
 from distinv.web.page.listing import Fetch, Row, Table, read_all, read_screen
-from distinv.web.page.movements import Movement, movements_of
+from distinv.web.page.movements import ItemRow, Movement, movements_of, newest_rows
 from distinv.web.page.search import filtered
 from distinv.web.page.visit import READ_TIMEOUT_S, PageRoute, Visit, macros
 
@@ -26,11 +28,11 @@ async def _history(visit: Visit) -> Response:
     is_live = not visit.query.get("after")  # Older entries never change.
     # A search by location can be expensive, so a sale elsewhere must not repeat it.
     visit.stop_if_unchanged(is_live and visit.stock.copy.orders_position(visit.location))
-    return visit.render("history", copy=visit.stock.copy, screen=await read_screen(visit, _entries))
+    return visit.render("history", copy=visit.stock.copy, screen=await read_screen(visit, _rows))
 
 
 async def table(visit: Visit) -> Table:
-    _, fetch = visit.language, _entries(visit)
+    _, fetch = visit.language, _movements(visit)
     kind = cache(macros("parts", _).kind)
 
     async def rows() -> AsyncIterator[Row]:
@@ -50,7 +52,7 @@ async def table(visit: Visit) -> Table:
     return Table("history", headings, rows())
 
 
-def _entries(visit: Visit) -> Fetch[Movement]:
+def _entries(visit: Visit) -> Fetch[LedgerEntry]:
     since, until = chosen_days(visit)
 
     async def search(
@@ -68,7 +70,47 @@ def _entries(visit: Visit) -> Fetch[Movement]:
             timeout=2 * READ_TIMEOUT_S,
         )
 
-    fetch_entries = filtered(visit, search)
+    return filtered(visit, search)
+
+
+def _rows(visit: Visit) -> Fetch[ItemRow]:
+    fetch_entries = _entries(visit)
+
+    async def fetch(after: Cursor | None, limit: int) -> Page[ItemRow]:
+        page = await _fill_page(fetch_entries, after, limit)
+        seqs = [entry.seq for entry in page]
+        incomplete: set[int] = set()
+        if after is not None:
+            incomplete.update(seqs[:1])
+        if page.next is not None:
+            incomplete.update(seqs[-1:])
+        if visit.query.get("reference"):  # The entries of a shortfall have no reference.
+            incomplete.update(seqs)
+        rows = await newest_rows(visit, page.items, incomplete)
+        return Page(tuple(rows), page.next, page.as_of, page.archived_to)
+
+    return fetch
+
+
+async def _fill_page(
+    fetch: Fetch[LedgerEntry], after: Cursor | None, limit: int
+) -> Page[LedgerEntry]:
+    """Read up to `limit` entries, not counting side effects, which get no rows of their own."""
+    page = await fetch(after, limit)
+    if page.next is None or not any(entry.kind in SIDE_EFFECTS for entry in page):
+        return page
+    for size in (min(4 * limit, PAGE_ROWS), PAGE_ROWS):
+        page = await fetch(after, size)
+        positions = [index for index, entry in enumerate(page) if entry.kind not in SIDE_EFFECTS]
+        if len(positions) > limit:
+            return await fetch(after, positions[limit])  # Only a server can supply the cursor.
+        if page.next is None:
+            break
+    return page
+
+
+def _movements(visit: Visit) -> Fetch[Movement]:
+    fetch_entries = _entries(visit)
 
     async def fetch(after: Cursor | None, limit: int) -> Page[Movement]:
         page = await fetch_entries(after, limit)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
+from typing import NamedTuple
 
 from starlette.responses import Response
 
@@ -13,13 +14,21 @@ from distinv.model import Item, LedgerEntry
 from distinv.web.page import header
 from distinv.web.page.chart import curve_of
 from distinv.web.page.language import FormError
-from distinv.web.page.movements import Movement, movements_of
+from distinv.web.page.movements import ItemRow, Movement, movements_of, newest_rows
 from distinv.web.page.overview import stock_of
 from distinv.web.page.visit import READ_TIMEOUT_S, PageRoute, Visit, new_key
 
 HISTORY = 200
+_ROWS = 25
 _LEVELS_ABOVE_FORMS = 5
 """A longer table of locations goes below the forms, so that a phone shows them early."""
+
+
+class _History(NamedTuple):
+    movements: Sequence[Movement]
+    """The entries for the chart."""
+    rows: Sequence[ItemRow]
+    has_older_rows: bool
 
 
 def routes() -> list[PageRoute]:
@@ -42,8 +51,8 @@ async def _show(visit: Visit) -> Response:
     visit.stop_if_unchanged(item.version, quantities, stocks, available, shortage, reorder_point)
     if visit.location:
         levels = [copy.level(item.sku, visit.location)]
-    entries = await _history(visit, item.sku)
-    charted = _since_change_of_unit(entries or (), item)
+    history = await _history(visit, item.sku)
+    charted = _since_change_of_unit(history.movements if history else (), item)
     return visit.render(
         "article",
         item=item,
@@ -53,7 +62,7 @@ async def _show(visit: Visit) -> Response:
         available=available,
         shortage=shortage,
         reorder_point=reorder_point,
-        entries=entries,
+        history=history,
         curve=curve_of(charted, levels, has_older=len(charted) == HISTORY) if charted else None,
     )
 
@@ -98,8 +107,8 @@ async def _move(visit: Visit, sku: str, quantity: int, location: str) -> Respons
     return await booked.show(visit, "/ui/article", sku=sku)
 
 
-async def _history(visit: Visit, sku: str) -> Sequence[Movement] | None:
-    """Return an item's ledger entries, newest first, or None if the cluster is unavailable."""
+async def _history(visit: Visit, sku: str) -> _History | None:
+    """Return an item's history, newest first, or None if the cluster is unavailable."""
     if visit.stock.is_current:
         with suppress(Unavailable):
             page = await visit.client.ledger(
@@ -109,7 +118,12 @@ async def _history(visit: Visit, sku: str) -> Sequence[Movement] | None:
                 newest_first=True,
                 timeout=READ_TIMEOUT_S,
             )
-            return await movements_of(visit, page.items)
+            seqs = list(dict.fromkeys(entry.seq for entry in page))
+            latest = [entry for entry in page if entry.seq in seqs[:_ROWS]]
+            is_cut = page.next is not None
+            rows = await newest_rows(visit, latest, incomplete=seqs[-1:] if is_cut else ())
+            has_older_rows = is_cut or max(len(seqs), len(rows)) > _ROWS
+            return _History(await movements_of(visit, page.items), rows[:_ROWS], has_older_rows)
         visit.version = ""  # Send no ETag, so that the next poll tries again.
     return None
 

@@ -6,13 +6,14 @@ integers, so the current item would show 1.5 kg as 0.015 kg or as 15.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from datetime import datetime
 from typing import NamedTuple
 
 from distinv.api.backend import backend_of
 from distinv.api.history.entries import items_at_booking
 from distinv.model import Item, LedgerEntry
+from distinv.web.page.booked_rows import BookedRow, read_rows
 from distinv.web.page.visit import READ_TIMEOUT_S, Visit
 
 
@@ -27,6 +28,25 @@ async def movements_of(visit: Visit, entries: Sequence[LedgerEntry]) -> list[Mov
     items = {sku: visit.item(sku) for sku in {entry.sku for entry in entries}}
     booked = await items_at_booking(backend_of(visit.client), entries, items, READ_TIMEOUT_S)
     return list(map(Movement, entries, booked))
+
+
+class ItemRow(NamedTuple):
+    row: BookedRow
+    item: Item
+    """The item as in `Movement`."""
+
+
+async def with_items(visit: Visit, rows: Sequence[BookedRow]) -> list[ItemRow]:
+    movements = await movements_of(visit, [row.entry for row in rows])
+    return [ItemRow(row, movement.item) for row, movement in zip(rows, movements)]
+
+
+async def newest_rows(
+    visit: Visit, entries: Sequence[LedgerEntry], incomplete: Collection[int]
+) -> list[ItemRow]:
+    """Like `read_rows`, but with items, and both the entries and the rows are newest first."""
+    rows = await read_rows(backend_of(visit.client), entries[::-1], incomplete)
+    return await with_items(visit, rows[::-1])
 
 
 async def moved_since(visit: Visit, sku: str, location: str, since: datetime) -> list[LedgerEntry]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import defaultdict
 from contextlib import suppress
 from functools import partial
 
@@ -14,10 +14,11 @@ from distinv.api.many_lists import rows_of_each
 from distinv.errors import DistinvError, InsufficientStock, NotFound
 from distinv.model import Item, Line
 from distinv.web.page import header, reporting
+from distinv.web.page.booked_rows import SIDE_EFFECTS, BookedRow, combined
 from distinv.web.page.booking import Booking, read_booking
 from distinv.web.page.language import FormError
 from distinv.web.page.listing import ROWS, page_number
-from distinv.web.page.movements import movements_of
+from distinv.web.page.movements import ItemRow, with_items
 from distinv.web.page.returns import returned_units
 from distinv.web.page.visit import PageRoute, Visit, new_key
 
@@ -53,22 +54,25 @@ async def _show(visit: Visit) -> Response:
     shown = lines[(page - 1) * ROWS : page * ROWS]
     returned = None
     if booking.is_sale:
-        skus = [line.sku for _index, (line, _item) in shown]
+        skus = [line.item.sku for _index, line in shown]
         returned = await returned_units(visit.client, booking, skus)
     return visit.render(
         "booking", booking=booking, lines=shown, returned=returned, page=page, pages=pages
     )
 
 
-async def _lines_with_items(visit: Visit, booking: Booking) -> list[tuple[Line, Item]]:
-    """Return `booking.lines`, except that a level has a line for each unit that the command used.
+async def _lines_with_items(visit: Visit, booking: Booking) -> list[ItemRow]:
+    """Return a row for each of `booking.lines`, and for each unit that the command used there.
 
     A sale never uses two, because a new unit starts without stock. Its lines keep their numbers.
     """
-    changes: Counter[tuple[Item, str]] = Counter()
-    for entry, item in await movements_of(visit, booking.entries or ()):
-        changes[item, entry.location] += entry.delta
-    return [(Line(item.sku, delta, location), item) for (item, location), delta in changes.items()]
+    levels: dict[tuple[Item, str], list[BookedRow]] = defaultdict(list)
+    for row, item in await with_items(visit, booking.rows):
+        if row.entry.kind not in SIDE_EFFECTS:
+            levels[item, row.entry.location].append(row)
+    numbers = {(line.sku, line.location): number for number, line in enumerate(booking.lines)}
+    lines = [ItemRow(combined(rows), item) for (item, _), rows in levels.items()]
+    return sorted(lines, key=lambda line: numbers[line.item.sku, line.row.entry.location])
 
 
 async def _return(visit: Visit) -> Response:

@@ -140,7 +140,7 @@ async def test_late_movement_is_shown_as_already_counted(shop):
     await shop.client.ship({"MUG": 2}, occurred_at=counted.at - timedelta(hours=1))
     html = await shop.text(MUG)
     moves = [(row[1], *row[4:]) for row in cells(html, "history")[1:3]]
-    assert moves == [("Shipped", "−2", "3"), ("Already counted", "+2", "5")]
+    assert moves == [("Shipped Already counted", "−2", "3"), ("Counted The books had 5", "3", "3")]
     assert "between 0 and 5" in html
     assert "Shipped · Already counted" in await shop.text("/")
 

@@ -75,7 +75,7 @@ async def test_deleted_item_keeps_its_unit(shop):
 async def test_booking_and_chart_do_not_mix_units(shop):
     _, seq = await book(shop, [CREATE, RECEIVE], [SELL, IN_GRAMS, calls.receive({"OIL": 2})])
     lines = cells(await shop.text(f"/ui/booking?seq={seq}"), "return")[1:]
-    assert [change for _, change in lines] == ["−1.5 kg", "+2 g"]
+    assert [change for _, change, _ in lines] == ["−1.5 kg", "+2 g"]
     assert "between 0\xa0g and 2\xa0g" in await shop.text("/ui/article?sku=OIL")
 
 

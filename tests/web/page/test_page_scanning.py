@@ -297,7 +297,7 @@ async def test_undo_is_offered_only_at_the_credentials_locations(shop):
 async def test_applied_stocktake_can_be_undone(shop):
     await shop.client.record_count(await shop.client.open_count(), {"MUG": 2})
     done = await submit(shop, "/ui/stocktake?id=1", action="apply")
-    assert "Booked: −3." in done.text
+    assert "Booked: counted 2." in done.text
     assert "Undone." in (await done.undo()).text
     assert await on_hand(shop) == 5
 

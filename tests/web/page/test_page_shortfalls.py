@@ -115,8 +115,8 @@ async def test_feed_shows_the_units_that_moved(page):
 async def test_history_offers_no_undo_of_a_shortfall_entry(page):
     await page.client.receive({"MUG": 1})
     text = await page.open("/ui/history")
-    assert f"{HEADING} missing units added" in text
-    assert f"{HEADING} settled" in text
+    assert "5 not in the books" in text
+    assert "Settles 1 not in the books" in text
     assert (text.count("Undo…"), text.count("Return…")) == (2, 1)
 
 
@@ -141,7 +141,7 @@ async def test_booking_and_its_undo_say_how_the_shortfall_changed(page, action):
     text = await page.post(MUG, action=action, direction="add", quantity="8")
     assert "Booked: +8." in text
     assert f"MUG: this settles 5 {WORDS}." in text
-    assert "MUG · main +8" in await page.open("/ui/booking?seq=4")
+    assert "MUG · main Settles 5 not in the books +8 3" in await page.open("/ui/booking?seq=4")
     assert f"MUG: 5 more {WORDS}." in await page.post("/ui/undo?seq=4")
     assert await page.mugs() == -5
     await page.post("/ui/scan", do="again 4", kind="delivery", location="main")
@@ -181,7 +181,7 @@ async def test_stocktake_expects_a_negative_quantity(page):
     assert '"main",-5,' in await page.open("/ui/download?table=stocktake&id=1&show=uncounted")
     assert f"{HEADING} −5 3 +8" in await page.post(COUNT, action="scan", code="MUG", total="3")
     assert "−5 2 +7" in await page.post(f"{COUNT}&sku=MUG", action="take-back", difference="8")
-    assert "Booked: +7." in await page.post(COUNT, action="apply")
+    assert "Booked: counted 2." in await page.post(COUNT, action="apply")
     assert await page.mugs() == 2
 
 

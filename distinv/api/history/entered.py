@@ -1,0 +1,63 @@
+"""A command's ledger entries with counted quantities, of which the ledger has only variances."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from distinv.api import query_builders
+from distinv.api.backend import Backend
+from distinv.api.history.commands import PastEffect, commands_in
+from distinv.api.history.names import Kind
+from distinv.errors import UnknownCount
+from distinv.model import LedgerEntry
+
+
+class Figure(NamedTuple):
+    """The stock that a count has stated."""
+
+    quantity: int
+    is_superseded: bool = False
+
+
+class Entered(NamedTuple):
+    entry: LedgerEntry
+    figure: Figure | None = None
+    """None for a movement, and for a count whose quantity is no longer known."""
+
+
+async def read_entered(
+    backend: Backend, seq: int, skus: Collection[str], timeout: float
+) -> list[Entered]:
+    """Return a command's entries for some SKUs, in order and without the server's facts.
+
+    The list is empty if the command is archived or lost.
+    """
+    query = replace(query_builders.command_at(seq), options={"timeout": timeout})
+    entered: list[Entered] = []
+    for command in commands_in(await backend.query(query), seq):
+        for effect in command.effects:
+            lines = tuple(line for line in effect.lines if line.sku in skus)
+            if not lines:
+                continue
+            figures = await _figures_of(backend, effect, timeout)
+            part = replace(command, effects=(replace(effect, lines=lines),), facts=())
+            entered += [Entered(entry, figures.get(entry.sku)) for entry in part.entries()]
+    return entered
+
+
+async def _figures_of(backend: Backend, effect: PastEffect, timeout: float) -> dict[str, Figure]:
+    if effect.kind == Kind.SET_ON_HAND:
+        return {
+            line.sku: Figure(recount.quantity, recount.is_superseded)
+            for line, recount in zip(effect.lines, effect.recounts)
+        }
+    if effect.kind != Kind.APPLY_COUNT or effect.stocktake is None:
+        return {}
+    try:
+        count = await backend.query(query_builders.get_count(effect.stocktake.id, timeout=timeout))
+    except UnknownCount:
+        return {}
+    return {line.sku: Figure(line.counted, line.superseded) for line in count.lines}

@@ -1,0 +1,167 @@
+"""The rows in which a clerk reads a booking: what was entered, and the resulting stock.
+
+The ledger has further entries for shortfalls and for movements that were already counted. They
+belong to the row of their movement, even if they are on another page of the ledger. A row is shown
+on the page that has its last movement.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Sequence
+from operator import attrgetter
+
+from attrs import evolve, frozen
+
+from distinv.api.backend import Backend
+from distinv.api.history.entered import Entered, Figure, read_entered
+from distinv.api.history.names import COUNT
+from distinv.model import LedgerEntry
+
+SIDE_EFFECTS = ("already_counted", "shortfall")
+"""The kinds of ledger entries that only accompany a movement."""
+_NEVER_ADDED_UP = ("set_on_hand", "apply_count", "reverse")
+_TIMEOUT_S = 4.0
+_description = attrgetter("kind", "reason", "reference", "note", "occurred_at")
+
+
+@frozen
+class BookedRow:
+    entry: LedgerEntry
+    """The entry that describes the row."""
+    entries: tuple[LedgerEntry, ...]
+    """All of the row's entries, oldest first."""
+    figure: Figure | None = None
+
+    @property
+    def on_hand(self) -> int:
+        return self.entries[-1].on_hand_after
+
+    @property
+    def shortfall_change(self) -> int:
+        return sum(entry.delta for entry in self.entries if entry.kind == "shortfall")
+
+    @property
+    def net_change(self) -> int:
+        return sum(entry.delta for entry in self.entries if entry.kind != "shortfall")
+
+    @property
+    def is_already_counted(self) -> bool:
+        # A reversed count can have such an entry, and still change the stock.
+        has_correction = any(entry.kind == "already_counted" for entry in self.entries)
+        return has_correction and not self.net_change
+
+    @property
+    def moved(self) -> int:
+        """The signed quantity of a movement, or the variance of a count."""
+        if self.entry.kind in SIDE_EFFECTS:
+            return sum(entry.delta for entry in self.entries)
+        if self.entry.kind == "reverse" and self.net_change:
+            return self.net_change
+        return sum(entry.delta for entry in self.entries if entry.kind not in SIDE_EFFECTS)
+
+
+def combined(rows: Sequence[BookedRow]) -> BookedRow:
+    """Add up the rows of one level, which are given oldest first."""
+    if len(rows) == 1:
+        return rows[0]
+    return BookedRow(rows[-1].entry, tuple(entry for row in rows for entry in row.entries))
+
+
+async def read_rows(
+    backend: Backend, entries: Sequence[LedgerEntry], incomplete: Collection[int] = ()
+) -> list[BookedRow]:
+    """Return the rows of ledger entries. Both are oldest first.
+
+    `incomplete` has the seqs of which a filter or the end of a page may have left entries out. Only
+    these commands, stocktakes and back-dated counts need a query.
+    """
+    listed: dict[int, list[LedgerEntry]] = defaultdict(list)
+    for entry in entries:
+        listed[entry.seq].append(entry)
+    whole: dict[int, list[Entered]] = {}
+
+    async def read(backend: Backend, seq: int) -> None:
+        skus = {entry.sku for entry in listed[seq]}
+        whole[seq] = await read_entered(backend, seq, skus, _TIMEOUT_S)
+
+    if not backend.is_partitioned:
+        seqs = [seq for seq in listed if seq in incomplete or any(map(_hides_figure, listed[seq]))]
+        await backend.run_each(read, seqs)
+    rows = []
+    for seq, own in listed.items():
+        rows += _listed_rows(own, whole.get(seq) or [Entered(entry) for entry in own])
+    return rows
+
+
+def _hides_figure(entry: LedgerEntry) -> bool:
+    """Return whether an entry is a count that may differ from the resulting stock."""
+    if entry.kind == "set_on_hand":
+        return entry.reason == COUNT and entry.occurred_at is not None
+    return entry.kind == "apply_count"
+
+
+def _listed_rows(listed: list[LedgerEntry], command: list[Entered]) -> list[BookedRow]:
+    """Return the rows of a command whose describing entries are listed."""
+    levels: dict[tuple[str, str], list[Entered]] = defaultdict(list)
+    for each in command:
+        levels[each.entry.sku, each.entry.location].append(each)
+    candidates: dict[object, list[BookedRow]] = defaultdict(list)
+    for level in levels.values():
+        for row in _added_up([_row_of(operation) for operation in _operations(level)]):
+            candidates[_identity(row.entry)].append(row)
+    rows = []
+    for entry in listed:
+        if matches := candidates.get(_identity(entry)):
+            rows.append(evolve(matches.pop(0), entry=entry))  # The listed entry has the facts.
+    return rows
+
+
+def _identity(entry: LedgerEntry) -> object:
+    # Without the server's facts, a reversal lacks the reference that it inherits.
+    description = entry.kind if entry.kind == "reverse" else _description(entry)
+    return entry.sku, entry.location, entry.delta, entry.on_hand_after, description
+
+
+def _operations(level: list[Entered]) -> list[list[Entered]]:
+    """Split a level's entries. Side effects add units before a movement, or remove them after."""
+    operations: list[list[Entered]] = []
+    waiting: list[Entered] = []
+    for each in level:
+        if each.entry.kind not in SIDE_EFFECTS:
+            operations.append([*waiting, each])
+            waiting = []
+        elif operations and not waiting and each.entry.delta < 0:
+            operations[-1].append(each)
+        else:
+            waiting.append(each)
+    if not operations:
+        return [waiting]  # For example, a cancelled order has paid off a shortfall.
+    operations[-1] += waiting
+    return operations
+
+
+def _row_of(operation: list[Entered]) -> BookedRow:
+    movements = [each for each in operation if each.entry.kind not in SIDE_EFFECTS]
+    entry, figure = (movements or operation)[-1]
+    entries = tuple(each.entry for each in operation)
+    if figure is None and entry.kind == "set_on_hand" and not _hides_figure(entry):
+        figure = Figure(entries[-1].on_hand_after)
+    return BookedRow(entry, entries, figure)
+
+
+def _added_up(rows: list[BookedRow]) -> list[BookedRow]:
+    """Combine a level's repeated lines. The orders of one import keep their own rows."""
+    result = rows[:1]
+    for row in rows[1:]:
+        if _continues(result[-1], row.entry):
+            result[-1] = combined([result[-1], row])
+        else:
+            result.append(row)
+    return result
+
+
+def _continues(row: BookedRow, entry: LedgerEntry) -> bool:
+    if entry.kind in _NEVER_ADDED_UP or _description(entry) != _description(row.entry):
+        return False
+    return entry not in row.entries  # Equal entries on two pages would both show the sum.
