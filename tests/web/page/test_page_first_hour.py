@@ -90,7 +90,6 @@ def test_one_command_leads_to_a_lasting_shop_that_others_join(page, tmp_path):
     with serve(*command) as server:
         url = page_url(server)
         page.goto(url)
-        look(page, "opened")
         page.get_by_text("There are no items yet").wait_for()
         look(page, "empty")
         click(page, "Upload your stock list")
