@@ -7,20 +7,28 @@ its recent entries, in the order in which they happened.
 from __future__ import annotations
 
 from collections import defaultdict, deque
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from operator import attrgetter
 from typing import NamedTuple
 
 import msgspec
 
-from distinv.api.history.commands import PastCommand
+from distinv.api import query_builders
+from distinv.api.arguments import time_us_of
+from distinv.api.backend import Backend
+from distinv.api.history.commands import PastCommand, PastEffect
 from distinv.api.history.movements import Balance, Movement
+from distinv.api.history.reading import read_command
 from distinv.api.history.sales import LONG_AGO_US, time_of
+from distinv.errors import InvalidRequest
 from distinv.inventory.protocol.causes import NOT_RESTOCKED, RETURNED, SOLD, TRANSFERRED
-from distinv.inventory.protocol.history import Recount
 from distinv.inventory.protocol.kinds import Kind
+from distinv.inventory.protocol.outcomes import CountLineRow
+from distinv.model import LedgerEntry
 
 FOREVER_US = 2**63
+_OLDER_ENTRIES = 200
+"""Number of earlier ledger entries to read for a level whose recent ones depend on them."""
 
 _DELIVERY = "delivery"
 _COUNT = "count"
@@ -58,9 +66,10 @@ class _Entry(msgspec.Struct, gc=False):
     time_us: int
     role: str
     delta: int
-    balance: Balance
-    reverses: int
-    recount: Recount | None
+    balance: Balance | None
+    reverses: int = 0
+    counted: int | None = None
+    """The quantity that a count has found, if the recent history shows it."""
 
 
 class _Event(msgspec.Struct, gc=False):
@@ -70,13 +79,16 @@ class _Event(msgspec.Struct, gc=False):
     time_us: int
     delta: int
     is_count: bool
+    counted: int | None = None
 
 
 class _Level(msgspec.Struct, eq=False, gc=False):
     sku: str
     location: str
     is_whole: bool
-    """Whether `entries` begins with the first entry that the level ever had."""
+    """Whether `older` and `entries` hold all entries that the level ever had."""
+    older: list[_Entry] | None = None
+    """The entries before the recent commands, if they were needed."""
     entries: list[_Entry] = msgspec.field(default_factory=list)
     net: int = 0
     """The current stock on hand, minus the shortfall."""
@@ -87,102 +99,201 @@ class AvailabilityTally:
 
     def __init__(self) -> None:
         self.by_sku: dict[str, Mapping[str, Availability]] = {}
-        """The levels that have moved, as of `refresh`. The inner mappings are never modified."""
+        """The levels that have moved, once refreshed. The inner mappings are never modified."""
         self.senders: set[Balance] = set()
         """The balances that transfers have taken goods from."""
         self._levels: defaultdict[str, dict[str, _Level]] = defaultdict(dict)
         self._commands: deque[tuple[int, list[_Level]]] = deque()
         self._changed: set[_Level] = set()
         self._after_seq = 0
+        self._since_us = 0
+        self._stocktakes: defaultdict[int, dict[str, CountLineRow]] = defaultdict(dict)
 
     def add(self, command: PastCommand, movements: list[Movement]) -> None:
         levels = [self._record(command, movement) for movement in movements]
-        self._commands.append((command.seq, levels))
-        self._changed.update(levels)
         for effect in command.effects:
+            self._follow_stocktake(effect)
             if effect.item is not None and effect.kind == Kind.DELETE_ITEM:
                 self._levels.pop(effect.item.sku, None)  # Another item may get the SKU.
                 self.by_sku.pop(effect.item.sku, None)
+        self._commands.append((command.seq, levels))
+        self._changed.update(levels)
 
-    def advance(self, after_seq: int) -> None:
+    def advance(self, after_seq: int, since_us: int) -> None:
         """Drop the commands up to `after_seq`."""
         self._after_seq = after_seq
+        self._since_us = since_us
         while self._commands and self._commands[0][0] <= after_seq:
             _seq, levels = self._commands.popleft()
             self._changed.update(levels)
 
-    def refresh(self) -> Iterator[None]:
-        """Bring `by_sku` up to date. Yield after each level, so that the caller can pause."""
-        while self._changed:
-            level = self._changed.pop()
-            if self._levels[level.sku].get(level.location) is not level:
-                continue
-            recent = [entry for entry in level.entries if entry.seq > self._after_seq]
-            if len(recent) < len(level.entries):
-                level.entries = recent
+    async def refresh_one(self, backend: Backend) -> bool:
+        """Update one level of `by_sku`. Return False if all were up to date."""
+        if not self._changed:
+            return False
+        level = self._changed.pop()
+        try:
+            if self._levels[level.sku].get(level.location) is level:
+                await self._refresh(backend, level)
+        except BaseException:
+            self._changed.add(level)
+            raise
+        return True
+
+    async def _refresh(self, backend: Backend, level: _Level) -> None:
+        if level.entries and level.entries[0].seq <= self._after_seq:
+            dropped = [entry for entry in level.entries if entry.seq <= self._after_seq]
+            del level.entries[: len(dropped)]
+            if level.older is not None and len(level.older) + len(dropped) < _OLDER_ENTRIES:
+                level.older += dropped
+            else:
+                level.older = None
                 level.is_whole = False
-            others = self.by_sku.get(level.sku, {})
-            self.by_sku[level.sku] = {**others, level.location: _availability_of(level)}
-            yield
+        if level.older is None and not level.is_whole and _needs_older(level, self._since_us):
+            await _read_older(backend, level, self._after_seq)
+        others = self.by_sku.get(level.sku, {})
+        self.by_sku[level.sku] = {**others, level.location: _availability_of(level)}
 
     def _record(self, command: PastCommand, movement: Movement) -> _Level:
-        line = movement.effect.lines[movement.line]
+        effect = movement.effect
+        line = effect.lines[movement.line]
         level = self._levels[line.sku].get(line.location)
         if level is None:
             level = _Level(line.sku, line.location, is_whole=not line.previous)
             self._levels[line.sku][line.location] = level
         level.net = line.net
-        if not movement.effect.changes_shortfall:
-            entry = _entry_of(command, movement, line.delta)
-            level.entries.append(entry)
-            if entry.role == TRANSFERRED:
-                self.senders.add(entry.balance)
+        if effect.changes_shortfall:
+            return level
+        is_count = effect.kind == Kind.APPLY_COUNT or effect.counted_us is not None
+        role = _COUNT if is_count else _role_of(effect.kind_name, movement.breakdown, line.delta)
+        time_us = time_of(command, effect)
+        entry = _Entry(command.seq, time_us, role, line.delta, movement.balance, effect.reverses)
+        level.entries.append(entry)
+        if role == TRANSFERRED:
+            self.senders.add(movement.balance)
+        if effect.recounts:
+            recount = effect.recounts[movement.line]
+            if effect.counted_us is not None:
+                entry.counted = recount.quantity
+            elif role == _COUNT and recount.after:
+                entry.time_us = recount.after.time_us
         return level
 
+    def _follow_stocktake(self, effect: PastEffect) -> None:
+        """Give the entries of a stocktake their quantities, which earlier commands recorded."""
+        stocktake = effect.stocktake
+        if stocktake is None:
+            return
+        recorded = self._stocktakes[stocktake.id]
+        recorded.update({line.sku: line for line in stocktake.lines})
+        if effect.kind in (Kind.APPLY_COUNT, Kind.DISCARD_COUNT):
+            del self._stocktakes[stocktake.id]
+        for line in effect.lines:
+            count = recorded.get(line.sku)
+            level = self._levels[line.sku].get(line.location)
+            if count is None or not count.time_us or level is None:
+                continue
+            for entry in reversed(level.entries):
+                if entry.role == _COUNT and entry.counted is None:
+                    entry.time_us = count.time_us
+                    entry.counted = count.counted
+                    break
 
-def _entry_of(command: PastCommand, movement: Movement, delta: int) -> _Entry:
-    effect = movement.effect
-    role = _role_of(movement, delta)
-    recount = effect.recounts[movement.line] if effect.recounts else None
-    time_us = time_of(command, effect)
-    if recount and recount.after and effect.kind == Kind.APPLY_COUNT:
-        time_us = recount.after.time_us
-    return _Entry(command.seq, time_us, role, delta, movement.balance, effect.reverses, recount)
+
+def _needs_older(level: _Level, since_us: int) -> bool:
+    """Return whether the recent entries alone leave the past of a level open."""
+    entries = level.entries
+    opening = level.net - sum(entry.delta for entry in entries)
+    if not entries:
+        return False
+    if opening < 0 or (opening == 0 and min(entries, key=_by_time).role != _DELIVERY):
+        return True  # The level may still have been waiting for its first delivery.
+    has_count = any(entry.role == _COUNT for entry in entries)
+    for entry in entries:
+        if entry.role == _CORRECTION and (entry.reverses < entries[0].seq or not opening):
+            return True
+        if has_count and entry.role in (_COUNT, _ALREADY_COUNTED) and entry.time_us < since_us:
+            return True
+    return False
 
 
-def _role_of(movement: Movement, delta: int) -> str:
-    effect = movement.effect
-    causes = movement.breakdown
+async def _read_older(backend: Backend, level: _Level, last_seq: int) -> None:
+    query = query_builders.ledger(
+        sku=level.sku,
+        location=level.location,
+        until=last_seq,
+        limit=_OLDER_ENTRIES,
+        newest_first=True,
+    )
+    try:
+        page = await backend.query(query)
+    except InvalidRequest:  # The entries are archived.
+        level.older = []
+        return
+    older = [_older_entry(row) for row in reversed(page.items) if row.kind != "shortfall"]
+    newest_us = LONG_AGO_US
+    for count in (entry for entry in older if entry.role == _COUNT):
+        if count.time_us < newest_us:
+            count.counted = await _superseded_quantity(backend, level, count.seq)
+        newest_us = max(newest_us, count.time_us)
+    level.older = older
+    total = sum(entry.delta for entry in level.older + level.entries)
+    level.is_whole = page.next is None and total == level.net
+
+
+async def _superseded_quantity(backend: Backend, level: _Level, seq: int) -> int | None:
+    """Return the quantity of a count that was entered after a newer one, and so changed nothing."""
+    command = await read_command(backend, seq)
+    for effect in command.effects if command else ():
+        if effect.stocktake is not None and effect.stocktake.location == level.location:
+            for count in effect.stocktake.lines:
+                if count.sku == level.sku and effect.kind == Kind.APPLY_COUNT:
+                    return count.counted
+        if effect.counted_us is not None:
+            for line, recount in zip(effect.lines, effect.recounts, strict=False):
+                if (line.sku, line.location) == (level.sku, level.location):
+                    return recount.quantity
+    return None
+
+
+def _older_entry(row: LedgerEntry) -> _Entry:
+    role = _COUNT if row.counted_at else _role_of(row.kind, row.breakdown, row.delta)
+    time_us = time_us_of(min(row.counted_at or row.occurred_at or row.at, row.at))
+    return _Entry(row.seq, time_us, role, row.delta, None, row.reverses or 0)
+
+
+def _role_of(kind: str, causes: Mapping[str, int], delta: int) -> str:
     if causes.get(RETURNED, 0) > 0 or causes.get(NOT_RESTOCKED, 0) < 0:
         return _OTHER
-    if effect.reverses:
-        return _OTHER if effect.reason == RETURNED else _CORRECTION
+    if kind == "reverse":
+        return _CORRECTION
     if SOLD in causes:
         return SOLD
-    if effect.kind == Kind.ALREADY_COUNTED:
+    if kind == "already_counted":
         return _ALREADY_COUNTED
-    if effect.kind == Kind.APPLY_COUNT or effect.counted_us is not None:
-        return _COUNT
     if delta > 0:
         return _DELIVERY
     return TRANSFERRED if TRANSFERRED in causes else _OTHER
 
 
 def _availability_of(level: _Level) -> Availability:
-    events = _events_of(level.entries)
+    entries = (level.older or []) + level.entries
+    opening = level.net - sum(entry.delta for entry in entries)
+    events = _events_of(entries, opening)
     outgoing = [event for event in events if event.delta < 0]
     sales = [event.time_us for event in outgoing if event.entry.role == SOLD]
     sent = [
         Transfer(event.time_us, event.entry.balance, -event.delta)
         for event in outgoing
-        if event.entry.role == TRANSFERRED
+        if event.entry.role == TRANSFERRED and event.entry.balance is not None
     ]
-    on_sale = list(_spans_on_sale(events, level.net))
-    if level.is_whole and sales:
+    on_sale = list(_spans_on_sale(events, opening, level.net))
+    if level.is_whole:
         # Sales before the first delivery or count were imported without the stock of their time.
+        first_sale_us = min(sales, default=FOREVER_US)
         opened_us = next((event.time_us for event in events if _opens(event)), FOREVER_US)
-        if sales[0] < opened_us:
-            on_sale.append(Span(sales[0], opened_us))
+        if first_sale_us < opened_us:
+            on_sale.append(Span(first_sale_us, opened_us))
     return Availability(on_sale, sales, sent)
 
 
@@ -190,27 +301,33 @@ def _opens(event: _Event) -> bool:
     return event.is_count or (event.entry.role == _DELIVERY and event.delta > 0)
 
 
-def _events_of(entries: list[_Entry]) -> list[_Event]:
+def _events_of(entries: list[_Entry], opening: int) -> list[_Event]:
     """Merge the corrections into their mistakes, and sort the result by time."""
     events: list[_Event] = []
-    counts: list[_Event] = []
     by_seq: defaultdict[int, list[_Event]] = defaultdict(list)
-    corrected = {entry.seq: entry.reverses for entry in entries if entry.role == _CORRECTION}
+    booked = opening
     for entry in entries:
+        booked += entry.delta
         if entry.role == _CORRECTION:
             by_seq[entry.seq] += _correct(by_seq[entry.reverses], entry)
-        elif entry.role == _ALREADY_COUNTED:
-            time_us = entry.time_us
-            if entry.seq in corrected:
-                time_us = min(map(_by_time, by_seq[corrected[entry.seq]]), default=LONG_AGO_US)
-            _add_to_next_count(counts, time_us, entry.delta)
-        else:
+        elif entry.role != _ALREADY_COUNTED:
             event = _Event(entry, entry.time_us, entry.delta, entry.role == _COUNT)
+            if event.is_count:
+                event.counted = _counted(entry, events, booked)
             events.append(event)
             by_seq[entry.seq].append(event)
-            if event.is_count:
-                counts.append(event)
-    return sorted(events, key=_by_time)
+    valid = [event for event in events if event.is_count or event.entry.role != _COUNT]
+    return sorted(valid, key=_by_time)
+
+
+def _counted(count: _Entry, known: list[_Event], booked: int) -> int | None:
+    """Return a count's quantity. The books after it show that, unless it was superseded."""
+    if count.counted is not None:
+        return count.counted
+    later = [event for event in known if event.time_us > count.time_us]
+    if any(event.is_count for event in later):
+        return None
+    return booked - sum(event.delta for event in later if event.entry.role != _COUNT)
 
 
 def _correct(mistakes: list[_Event], correction: _Entry) -> list[_Event]:
@@ -232,29 +349,20 @@ def _correct(mistakes: list[_Event], correction: _Entry) -> list[_Event]:
     return reached
 
 
-def _add_to_next_count(counts: Iterable[_Event], time_us: int, delta: int) -> None:
-    """Change the variance of the count that has already seen a late movement."""
-    later = [count for count in counts if count.is_count and count.time_us > time_us]
-    if not later:
-        return
-    count = min(later, key=_by_time)
-    recount = count.entry.recount
-    if recount and recount.before and time_us < recount.before.time_us < count.time_us:
-        return  # An older count has seen it first.
-    count.delta += delta
-
-
-def _spans_on_sale(events: list[_Event], closing: int) -> Iterator[Span]:
-    booked = closing - sum(event.delta for event in events)
-    since_us = LONG_AGO_US if booked > 0 else None
-    unbooked = 0
+def _spans_on_sale(events: list[_Event], opening: int, closing: int) -> Iterator[Span]:
+    last_count = next((event for event in reversed(events) if event.is_count), None)
+    to_come = sum(event.delta for event in events)
+    stock = closing - to_come if last_count is None else opening
+    since_us = LONG_AGO_US if stock > 0 else None
     for event in events:
-        booked += event.delta
-        if event.is_count:
-            # A count that was entered after a newer one has no variance, but shows the shelf.
-            recount = event.entry.recount
-            unbooked = recount.quantity - booked if recount and recount.is_superseded else 0
-        has_stock = booked + unbooked > 0
+        to_come -= event.delta
+        if event is last_count:
+            stock = closing - to_come
+        elif event.counted is not None:
+            stock = event.counted
+        else:
+            stock += event.delta
+        has_stock = stock > 0
         if has_stock and since_us is None:
             since_us = event.time_us
         elif not has_stock and since_us is not None:

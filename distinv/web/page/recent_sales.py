@@ -139,10 +139,10 @@ class SalesReader:
             progress = _Progress(backend, position, after_seq, since_us)
         self._progress = progress
         progress.tally.advance(after_seq, since_us)
-        progress.availability.advance(after_seq)
+        progress.availability.advance(after_seq, since_us)
         await progress.read_to(backend, position, now_us)
         amounts = await _amounts(progress.tally)
-        for _ in progress.availability.refresh():
+        while await progress.availability.refresh_one(backend):
             await checkpoint()
         availability = dict(progress.availability.by_sku)
         opened_us = progress.opened_us(after_seq)

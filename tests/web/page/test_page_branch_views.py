@@ -92,6 +92,51 @@ async def test_reordering_reads_no_history_for_a_poll_or_the_next_page(client, g
     assert b"<meter" in (await get("/ui/reorder")).body
 
 
+async def days_of_supply(get, query):
+    rows = rows_of(await get(f"/ui/download?table=reorder&{query}"))
+    return {row["SKU"]: (row["Days of supply"], row["Days of sales"]) for row in rows}
+
+
+@pytest.mark.slow
+async def test_reordering_skips_the_days_on_which_the_branch_was_sold_out(client, get):
+    await client.purchase({"MUG": 50}, location="york", occurred_at=ago(25.5))
+    await client.receive({"MUG": 25}, location="york")
+    assert await days_of_supply(get, "location=york") == {"MUG": ("3.5", "7")}
+    assert await days_of_supply(get, "location=") == {"MUG": ("42", "28")}
+
+
+@pytest.mark.slow
+async def test_reordering_lists_an_awaited_item_without_sales(client, get):
+    await client.put_item("LAMP")
+    order = await client.backorder({"LAMP": 2}, location="york")
+    assert await days_of_supply(get, "location=york") == {"LAMP": ("0", "7")}
+    assert await days_of_supply(get, "location=main") == {}
+    await client.release(order)
+    assert await days_of_supply(get, "location=") == {}
+
+
+@pytest.mark.parametrize("sellable", [True, False])
+@pytest.mark.slow
+async def test_reordering_counts_transfers_only_at_a_depot(client, get, sellable):
+    await client.put_location("depot", sellable=sellable)
+    await client.receive({"MUG": 30}, location="depot", occurred_at=ago(40))
+    await client.transfer({"MUG": 20}, "depot", "york")
+    await client.reverse(await client.transfer({"MUG": 5}, "depot", "york"), reason="correction")
+    assert await days_of_supply(get, "location=depot") == {"MUG": ("14", "28")}
+    assert b"Sent to other locations: 20" in (await get("/ui/reorder?location=depot")).body
+    assert await days_of_supply(get, "location=") == {}
+    await client.purchase({"MUG": 28}, location="york")
+    await client.transfer({"MUG": 2}, "york", "main")
+    assert await days_of_supply(get, "location=york") == {"MUG": ("40", "28")}
+
+
+@pytest.mark.slow
+async def test_reordering_searches_the_list_and_its_download(client, get):
+    await client.purchase({"MUG": 1, "TEA": 1})
+    assert list(await days_of_supply(get, "q=te")) == ["TEA"]
+    assert b"No items match." in (await get("/ui/reorder?q=lamp")).body
+
+
 async def units_sold(get):
     rows = rows_of(await get("/ui/download?table=reorder&location="))
     return {row["SKU"]: row["Sold"] for row in rows}
