@@ -115,9 +115,7 @@ def serve_on(
     """Serve HTTP on an open socket until a signal arrives."""
     with output_in_background(), ExitStack() as stack:
         set_up_log(options)
-        access = _access(options, listening.getsockname()[0])
-        if warns_of_rights and not access["needs_credential"]:
-            _warn_of_rights(options, access["origins"])
+        access = _access(options, listening.getsockname()[0], warns_of_rights=warns_of_rights)
         _allow_many_connections()
         if options.traces:
             options.tracer = stack.enter_context(exported_traces("distinv-web"))
@@ -143,7 +141,9 @@ def listen(bind: str) -> socket.socket:
     return listening
 
 
-def _access(options: argparse.Namespace, address: str) -> dict[str, Any]:
+def _access(
+    options: argparse.Namespace, address: str, *, warns_of_rights: bool = True
+) -> dict[str, Any]:
     """Return the access control and proxy arguments for `make_app`. Raises ConfigError."""
     from distinv.transport.resolve import is_ip_address, is_loopback
     from distinv.transport.sockets import canonical_host
@@ -165,6 +165,8 @@ def _access(options: argparse.Namespace, address: str) -> dict[str, Any]:
                 f"--allow-host expects a host name such as shop.example, not {name!r}"
             )
     origins = checked_origins(options.allow_origin)
+    if warns_of_rights and not needs_credential:
+        _warn_of_rights(options, origins)
     hosts = *LOOPBACK_HOSTS, listen_address(options.bind)[0], *allowed
     return {
         "needs_credential": needs_credential,
