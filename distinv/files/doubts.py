@@ -34,6 +34,13 @@ def stays_checked(doubt: Question) -> bool:
     return doubt.kind in (UNUSED_COLUMN, UNUSED_TIME, UNUSED_NAMES, ALREADY_IN_STOCK)
 
 
+def subjects_of(doubt: Question) -> list[str]:
+    """Return a doubt's subject, and any other columns that its last answer ignores."""
+    roles = doubt.answers[-1].options.get("columns", {})
+    others = [label for label, role in roles.items() if not role and label != doubt.subject]
+    return [doubt.subject, *others]
+
+
 def acknowledgement_of(subject: str) -> str:
     """Return the entry of `Layout.decided` that ends the doubt about a recognized column."""
     return _ACKNOWLEDGED + heading_of(subject)

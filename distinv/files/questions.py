@@ -40,6 +40,17 @@ def answer(label: str, **options: Any) -> Answer:
     return Answer(label, options)
 
 
+def for_column(offered: Answer, label: str) -> Answer:
+    """Add its column to the label of an answer, for a question about several columns."""
+    text = Message("{effect} (column {label!r:.60})", effect=offered.label, label=label)
+    return evolve(offered, label=text)
+
+
+def shown_answers(question: Question) -> tuple[Answer, ...]:
+    """Return the answers that a message lists. The last is among them, because it ends a doubt."""
+    return question.answers[:-1][: ANSWERS_SHOWN - 1] + question.answers[-1:]
+
+
 def asking(*questions: Question) -> AnswerNeeded:
     """Return an error that has the questions both as text for a log, and as data for a dialogue."""
     return AnswerNeeded(explain(questions), questions=questions)
@@ -91,7 +102,7 @@ def _explain(question: Question) -> str:
     """
     if not any(offered.options for offered in question.answers):
         return question.text
-    shown = question.answers[:ANSWERS_SHOWN]
+    shown = shown_answers(question)
     ways = [f"{offered.label} with `{offered.usage}`" for offered in shown]
     if omitted := len(question.answers) - len(shown):
         ways.append(f"choose one of {omitted} similar answers")

@@ -5,6 +5,7 @@ from __future__ import annotations
 from distinv.cli.output import print_table, say
 from distinv.files.reviewing.comparing import DESCRIPTIVE_ROLES
 from distinv.files.reviewing.review import LayoutReview
+from distinv.files.role_names import role_name
 
 ROLE_MEANINGS = {
     "sku": "the item's code",
@@ -64,7 +65,7 @@ class ColumnTable:
         parts = []
         for label, role in self._review.columns.items():
             if role not in DESCRIPTIVE_ROLES:
-                parts.append(f"{label!r:.30} as {role}")
+                parts.append(f"{label!r:.30} as {_in_words(role)}")
         if self._location:
             parts.append(f"at {self._location!r}")
         return ", ".join(parts)
@@ -109,6 +110,11 @@ class ColumnTable:
         rows = [(f"NUMBER={role}", _meaning(role)) for role in roles]
         title = "Give a column a role, as in 1=sku, or change a setting:"
         print_table(("enter", "meaning"), [*rows, *_SETTINGS], title=title)
+
+
+def _in_words(role: str) -> str:
+    name, _, location = role.partition("@")
+    return f"{role_name(name)} at {location}" if location else role_name(name)
 
 
 def _meaning(role: str) -> str:

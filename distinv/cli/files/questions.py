@@ -6,7 +6,7 @@ import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
-from distinv.files.questions import ANSWERS_SHOWN, QUESTIONS_SHOWN
+from distinv.files.questions import QUESTIONS_SHOWN, shown_answers
 from distinv.files.text_options import as_text
 from distinv.model import Question
 
@@ -54,7 +54,7 @@ def lines_of(questions: Sequence[Question], prefix: str) -> Iterator[str]:
         yield prefix + question.text
         if not any(answer.options for answer in question.answers):
             continue
-        answers = question.answers[:ANSWERS_SHOWN]
+        answers = shown_answers(question)
         width = min(50, max([len(answer.label) for answer in answers], default=0))
         for answer in answers:
             yield f"  to {answer.label + ':':<{width + 1}} {answer.usage}"

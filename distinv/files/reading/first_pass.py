@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from msgspec.structs import asdict, replace
 
-from distinv._util.messages import Message, join_messages, term, text_of
+from distinv._util.messages import Message, join_messages, text_of
 from distinv.errors import AnswerNeeded, InvalidQuantity, InvalidRequest
 from distinv.files.booking.tally import Tally
 from distinv.files.checking.item_details import ItemDetails
@@ -18,6 +18,7 @@ from distinv.files.reading.import_rows import FileKind, ImportRow, NothingToDo
 from distinv.files.reading.row_reader import Lot, Row
 from distinv.files.reading.spool import Spool
 from distinv.files.reading.table import Table
+from distinv.files.role_names import role_name
 from distinv.files.timing.dating import dated_rows
 from distinv.files.words import FRACTIONAL_UNITS, PIECES
 from distinv.inventory.protocol.reasons import COUNT, meaning_of
@@ -30,8 +31,8 @@ PAUSE_ROWS = 5_000
 # These texts can apply to every line, so they are built only once.
 _NO_SKU = Message("without a SKU")
 _ADDED_UP = Message("lines with the same SKU and location were added up")
-OMITS_DATED_COUNTS = Message("the reported changes leave out counts that have an occurred_at")
-_TIME_IGNORED = Message("occurred_at was ignored in lines whose reason is not 'count'")
+OMITS_DATED_COUNTS = Message("the reported changes leave out counts that have a time")
+_TIME_IGNORED = Message("the time was ignored in lines whose reason is not 'count'")
 
 
 class FirstPass:
@@ -202,7 +203,7 @@ class FirstPass:
         if time_us != first_time_us:
             raise InvalidRequest(
                 Message(
-                    "{sku!r} already appears with another occurred_at; give its lines the "
+                    "{sku!r} already appears with another time; give its lines the "
                     "same time to add them up, or keep only the latest count",
                     sku=row.sku,
                 )
@@ -298,7 +299,9 @@ class FirstPass:
         answers = [answer(Message("add up such lines"), repeated_lines="add")]
         for label in ignored[:3]:
             for role in roles:
-                action = Message("read {label!r:.60} as the {role}", label=label, role=term(role))
+                action = Message(
+                    "read {label!r:.60} as the {role}", label=label, role=role_name(role)
+                )
                 answers.append(answer(action, columns={label: role}))
         text = Message(
             "{cause}; the lines may be parts of its stock, or its stock at different times",
@@ -330,7 +333,7 @@ class FirstPass:
                 cause = Message(
                     "{sku!r} already appears with another value for {role}; correct one line",
                     sku=row.sku,
-                    role=term(name),
+                    role=role_name(name),
                 )
                 self.tally.reject(row.line, InvalidRequest.code, cause)
                 return first

@@ -14,7 +14,7 @@ from typing import Any, Literal, TypeAlias
 import msgspec
 from attrs import frozen
 
-from distinv._util.messages import Message, term, text_of
+from distinv._util.messages import Message, text_of
 from distinv._util.times import UnclearTime, UnknownZone, parse_time
 from distinv.api import calls
 from distinv.api.arguments import time_us_of, with_defaults
@@ -24,6 +24,7 @@ from distinv.files.questions import UnclearQuantity, answer
 from distinv.files.reading.cell_formats import exact, is_blank
 from distinv.files.reading.columns import Wanted
 from distinv.files.reading.row_reader import Row
+from distinv.files.role_names import role_name
 from distinv.files.words import flag_of
 from distinv.inventory.protocol import commands, rules
 from distinv.inventory.protocol.commands import NO_METADATA, LineRow, Metadata, Operation, PutItem
@@ -107,7 +108,7 @@ def amount_of(value: Any, column: str) -> tuple[int, str]:
             Message(
                 "{column} is a formula ({value!r:.60}), and formulas are not evaluated; enter the "
                 "result instead",
-                column=term(column),
+                column=role_name(column),
                 value=value,
             )
         )
@@ -116,7 +117,9 @@ def amount_of(value: Any, column: str) -> tuple[int, str]:
     if type(value) is float and abs(value) < 1e15:
         return 0, exact(value)
     raise InvalidQuantity(
-        Message("{column} must be a number, not {value!r:.60}", column=term(column), value=value)
+        Message(
+            "{column} must be a number, not {value!r:.60}", column=role_name(column), value=value
+        )
     )
 
 
@@ -131,7 +134,9 @@ def _text(row: Row, column: str) -> str | None:
     if isinstance(value, str):
         raise InvalidRequest(
             Message(
-                "{column} is not valid Unicode: {value!r:.60}", column=term(column), value=value
+                "{column} is not valid Unicode: {value!r:.60}",
+                column=role_name(column),
+                value=value,
             )
         )
     if type(value) is int or (column != "sku" and type(value) is float):
@@ -139,7 +144,7 @@ def _text(row: Row, column: str) -> str | None:
     raise InvalidRequest(
         Message(
             "{column} must be text, not {value!r:.60}; in a spreadsheet, format the column as text",
-            column=term(column),
+            column=role_name(column),
             value=value,
         )
     )
@@ -168,7 +173,9 @@ def _bool(row: Row, column: str) -> bool | None:
         return flag
     raise InvalidRequest(
         Message(
-            "{column} must be true or false, not {value!r:.60}", column=term(column), value=value
+            "{column} must be true or false, not {value!r:.60}",
+            column=role_name(column),
+            value=value,
         )
     )
 
@@ -181,14 +188,14 @@ def _time(row: Row, column: str) -> datetime:
         return parse_time(text).astimezone(UTC)
     except (UnclearTime, UnknownZone) as error:
         raise InvalidRequest(
-            Message("{column}: {cause}", column=term(column), cause=text_of(error))
+            Message("{column}: {cause}", column=role_name(column), cause=text_of(error))
         ) from None
     except (ValueError, OverflowError):
         raise InvalidRequest(
             Message(
                 "{column} must be a date and time such as '2026-03-01 14:30+01:00', not "
                 "{text!r:.60}",
-                column=term(column),
+                column=role_name(column),
                 text=text,
             )
         ) from None
@@ -366,7 +373,7 @@ class FileKind:
                 raise InvalidRequest(
                     Message(
                         "{column} is missing; enter a number or delete the line",
-                        column=term(column),
+                        column=role_name(column),
                     )
                 )
             raise NothingToDo(_NO_QUANTITY)

@@ -20,6 +20,7 @@ from distinv.files.reading.columns import (
     positions_of,
 )
 from distinv.files.reading.corrections import MODIFIERS
+from distinv.files.role_names import role_name
 from distinv.layout import IGNORE, Layout, SkipRule
 
 _LISTS = ("tracked", "untracked", "variant")
@@ -173,7 +174,7 @@ class RowReader:
         if self.missing and layout.format == "json":
             return Message(
                 "this object has no {role}; its keys are {keys!r:.200}",
-                role=term(self.missing[0]),
+                role=role_name(self.missing[0]),
                 keys=", ".join(self.headings),
             )
         return ""

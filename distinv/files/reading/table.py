@@ -9,7 +9,7 @@ from typing import Any
 
 from attrs import Factory, define, evolve, field
 
-from distinv._util.messages import Message, term, text_of
+from distinv._util.messages import Message, text_of
 from distinv.errors import InvalidRequest
 from distinv.files.parsing.cells import COLUMNS_MAX, CellRow, Rows
 from distinv.files.parsing.marked_cells import settle
@@ -26,6 +26,7 @@ from distinv.files.reading.corrections import Corrections, is_negative
 from distinv.files.reading.options import ReadingOptions, with_answers, with_origins
 from distinv.files.reading.row_reader import Row, RowReader
 from distinv.files.reading.skip_rules import SkipRules, TestedLine
+from distinv.files.role_names import role_name
 from distinv.files.words import heading_of
 from distinv.layout import IGNORE, Layout, Meaning
 from distinv.model import Question
@@ -285,7 +286,7 @@ class Table:
         if label in self._outer:
             roles = [role for role in roles if role in INHERITED]
         answers = [
-            answer(Message("read it as the {role}", role=term(role)), columns={label: role})
+            answer(Message("read it as the {role}", role=role_name(role)), columns={label: role})
             for role in roles
         ]
         text = Message("column {label!r:.60} is not in the layout", label=label)

@@ -166,7 +166,7 @@ class CheckedTable(WatchedTable):
     def _finish(self, questions: Sequence[Question]) -> None:
         """Raise AnswerNeeded for the contradictions that are left after the last row."""
         found = weigh(self._evidence, self)
-        self.doubts += found.doubts
+        self.doubts += self._evidence.merged(found.doubts)
         super()._finish([*self._key_questions(), *found.questions, *questions])
         if not self.options.guess and (new := self._new_columns_in_file()):
             raise asking(*[self._confirmation(label, self.layout.columns[label]) for label in new])

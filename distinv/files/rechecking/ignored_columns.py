@@ -74,7 +74,7 @@ def weigh(evidence: Evidence, table: Table) -> Findings:
     found = evidence.findings()
     weighed = Findings()
     for doubt in found.doubts:
-        if stays_checked(doubt):
+        if stays_checked(doubt) or is_acknowledged(doubt.subject, table.layout):
             _doubt_or_note(doubt, weighed, table)
         elif not table.has_handwritten_layout or _is_guess(doubt.subject, table.layout):
             weighed.doubts.append(doubt)

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 from attrs import evolve, fields_dict
 
 from distinv.errors import AnswerNeeded, InvalidRequest
-from distinv.files.doubts import ALREADY_IN_STOCK, acknowledgement_of, stays_checked
+from distinv.files.doubts import ALREADY_IN_STOCK, acknowledgement_of, stays_checked, subjects_of
 from distinv.files.questions import asking
 from distinv.files.reading.options import ReadingOptions, overridden
 from distinv.files.reviewing.comparing import only_gained_unknown_columns, roles_in
@@ -55,7 +55,7 @@ def confirmed(report: ImportReport) -> ImportReport:
         if doubt.kind == ALREADY_IN_STOCK:
             continue
         if stays_checked(doubt):
-            layout = layout.with_decisions([acknowledgement_of(doubt.subject)])
+            layout = layout.with_decisions(map(acknowledgement_of, subjects_of(doubt)))
             continue
         answered = overridden(layout, ReadingOptions(**doubt.answers[-1].options), amount="")
         layout = evolve(answered, scans=layout.scans)

@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from copy import deepcopy
 
-from distinv._util.messages import Message, term
+from distinv._util.messages import Message
 from distinv.errors import InvalidRequest
 from distinv.files.questions import answer, asking
 from distinv.files.reading.columns import SEVERAL, Columns
+from distinv.files.role_names import role_name
 from distinv.files.suggesting.headings import CHANGES, GROUPS, KNOWN, is_free, matches, without_unit
 from distinv.files.suggesting.places import existing_place
 from distinv.files.suggesting.statuses import meaning_of_flag
@@ -34,7 +35,7 @@ def competition(role: str, labels: Sequence[str]) -> Question:
         "both {first!r:.60} and {second!r:.60} could be the {role} column",
         first=labels[0],
         second=labels[1],
-        role=term(role),
+        role=role_name(role),
     )
     return Question("competing_columns", role, text, tuple(answers))
 

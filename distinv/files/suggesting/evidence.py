@@ -23,6 +23,7 @@ from distinv.files.reading.row_reader import RowReader
 from distinv.files.reading.table import Table
 from distinv.files.suggesting import location_doubts, quantity_doubts, status_doubts
 from distinv.files.suggesting.columns import competition
+from distinv.files.suggesting.downloads import is_download_column
 from distinv.files.suggesting.headings import matches
 from distinv.files.suggesting.statuses import meaning_of
 from distinv.files.suggesting.summaries import ColumnSummary, FileSummary, quantity_of
@@ -106,6 +107,20 @@ class Evidence:
             found.questions.insert(0, location_doubts.ask_per_location(location_columns, file))
         return found
 
+    def merged(self, doubts: Sequence[Question]) -> list[Question]:
+        """Return these findings with a single doubt for all the other columns of numbers."""
+        of_numbers = [doubt for doubt in doubts if self._is_about_numbers(doubt)]
+        if len(of_numbers) < 2:
+            return list(doubts)
+        used = self._columns[of_numbers[0].subject].quantity_heading
+        others = [doubt for doubt in doubts if doubt not in of_numbers]
+        return [*others, quantity_doubts.merge_number_doubts(of_numbers, used)]
+
+    def _is_about_numbers(self, doubt: Question) -> bool:
+        column = self._columns.get(doubt.subject)
+        about_numbers = quantity_doubts.doubt_numbers(column, self._file) if column else None
+        return about_numbers is not None and about_numbers.text == doubt.text
+
     def summary(self, label: str) -> ColumnSummary | None:
         """Return the summary from which `findings` judged a column, or None if there is none."""
         return self._columns.get(label)
@@ -142,6 +157,8 @@ class Evidence:
         """Return the doubt about a column whose values would matter under the right heading."""
         file = self._file
         if not file.wanted.amount or column.is_from_system:
+            return None
+        if column.may_hold_quantities and is_download_column(column.label, column.columns.headings):
             return None
         if column.label in (column.heading_for("reason"), column.heading_for("note")):
             return None

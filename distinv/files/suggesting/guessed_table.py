@@ -277,7 +277,7 @@ class GuessedTable(WatchedTable):
         self._usable_rows.check(self._columns_of_file)
         found = self._evidence.findings()
         if not self._is_own_export(self.headings):
-            self.doubts += found.doubts
+            self.doubts += self._evidence.merged(found.doubts)
         questions = [*found.questions, *questions]
         asked = {question.subject for question in questions}
         for label, role in self.unconfirmed.items():

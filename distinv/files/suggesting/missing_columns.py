@@ -11,6 +11,7 @@ from distinv.files.questions import answer
 from distinv.files.reading.cell_formats import is_blank, number_of
 from distinv.files.reading.columns import Columns
 from distinv.files.reading.import_rows import ORDER_DETAILS
+from distinv.files.role_names import role_name
 from distinv.files.suggesting import places
 from distinv.files.suggesting.columns import system_of
 from distinv.files.suggesting.headings import direction_of, matches, says_in_stock
@@ -128,7 +129,7 @@ def _ask_if_without_headings(line: int, columns: Columns) -> Question:
         "line {line}: cannot find the required columns ({roles}) among the headings "
         "{headings:.300}; the file may have no headings",
         line=line,
-        roles=join_messages(", ", map(term, columns.missing)),
+        roles=join_messages(", ", map(role_name, columns.missing)),
         headings=_quoted_headings(columns),
     )
     width = len(columns.headings)
@@ -137,7 +138,7 @@ def _ask_if_without_headings(line: int, columns: Columns) -> Question:
         return Question("missing_column", columns.missing[0], text)
     roles = list(wanted.needed[:width])
     ignored = [""] * (width - len(roles))
-    label = Message("read the columns as {roles}", roles=join_messages(", ", map(term, roles)))
+    label = Message("read the columns as {roles}", roles=join_messages(", ", map(role_name, roles)))
     in_order = answer(label, columns=roles + ignored)
     return Question("missing_column", columns.missing[0], text, (in_order,))
 
@@ -173,13 +174,13 @@ def _cannot_find(role: str, line: int, columns: Columns) -> Message:
     if not line:
         return Message(
             "cannot find the required column {role} among the keys {keys:.300}",
-            role=term(role),
+            role=role_name(role),
             keys=_quoted_headings(columns),
         )
     return Message(
         "line {line}: cannot find the required column {role} among the headings {headings:.300}",
         line=line,
-        role=term(role),
+        role=role_name(role),
         headings=_quoted_headings(columns),
     )
 

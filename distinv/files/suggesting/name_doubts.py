@@ -12,6 +12,7 @@ from distinv.files.questions import answer
 from distinv.files.reading.cell_formats import is_blank
 from distinv.files.reading.columns import ignore, positions_of
 from distinv.files.reading.table import Table
+from distinv.files.suggesting.headings import KNOWN, matches
 from distinv.files.suggesting.missing_columns import DATE
 from distinv.files.suggesting.topics import names_lot, subject_of, topic_of
 from distinv.files.words import flag_of, words_for
@@ -49,6 +50,10 @@ def doubt_names(table: Table) -> None:
         label=label,
         example=next(filter(_may_be_name, samples[label])),
     )
+    if table.kind == "items":  # The same file has the same id, under which other rows are rejected.
+        text = Message(
+            "{cause}. A program that repeats this file needs a new import id", cause=text
+        )
     answers = [ignore(label)]
     if "name" in table.wanted.all:
         answers.insert(0, answer(Message("read it as the name"), columns={label: "name"}))
@@ -79,6 +84,8 @@ def _likeness(label: str, cells: Sequence[str]) -> float:
     if _ITEM_WORDS.matches(label):
         return score + 1
     if subject_of(label) or topic_of(label) or names_lot(label):
+        return 0
+    if any(matches(role, label) for role in KNOWN):
         return 0
     if words_for("heading_part_no_name").occurs_in(label):
         return 0

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from attrs import evolve
 
 from distinv._util.messages import Message
-from distinv.files.questions import answer
+from distinv.files.doubts import UNUSED_COLUMN, stays_checked
+from distinv.files.questions import answer, for_column
 from distinv.files.reading.columns import ignore
 from distinv.files.suggesting.headings import CHANGES, GROUPS, matches
 from distinv.files.suggesting.places import mentions_stock
@@ -72,6 +73,25 @@ def doubt_numbers(column: ColumnSummary, file: FileSummary) -> Question | None:
     )
     other_answers = column.ask(text, _deductions(column, file)).answers
     return Question("column", label, text, (*_as_quantity(column, file), *other_answers))
+
+
+def merge_number_doubts(doubts: Sequence[Question], used: str) -> Question:
+    """Make one doubt of those about several columns of numbers, since most are harmless."""
+    labels = [doubt.subject for doubt in doubts]
+    text = Message(
+        "the quantity is read from {used!r:.60}, and not from the other numbers under {labels}",
+        used=used,
+        labels=", ".join([f"{label!r:.60}" for label in labels]),
+    )
+    likeliest = []
+    others = []
+    for doubt in doubts:
+        first, *rest = [for_column(offered, doubt.subject) for offered in doubt.answers[:-1]]
+        likeliest.append(first)
+        others += rest
+    ignore_all = answer(Message("ignore these columns"), columns=dict.fromkeys(labels, ""))
+    kind = UNUSED_COLUMN if any(map(stays_checked, doubts)) else "column"
+    return Question(kind, labels[0], text, (*likeliest, *others, ignore_all))
 
 
 def _has_unexplained_numbers(column: ColumnSummary, file: FileSummary) -> bool:

@@ -12,6 +12,7 @@ from distinv.files.questions import asking
 from distinv.files.reading.columns import Columns, ignore
 from distinv.files.reading.row_reader import Row
 from distinv.files.reading.table import Table
+from distinv.files.role_names import role_name
 from distinv.files.suggesting.missing_columns import choices
 from distinv.files.suggesting.places import section_place
 from distinv.files.suggesting.titles import book_at
@@ -77,7 +78,9 @@ class UsableRowCheck:
         )
         if lacking_role in self._first_lines:
             text = Message(
-                "{cause} and lines without a value for {role}", cause=text, role=term(lacking_role)
+                "{cause} and lines without a value for {role}",
+                cause=text,
+                role=role_name(lacking_role),
             )
         label = self._column_that_skips(reasons)
         return Question("column", label, text, (ignore(label),) if label else ())

@@ -7,10 +7,11 @@ from typing import Any
 
 from attrs import Factory, define, field
 
-from distinv._util.messages import Message, term
+from distinv._util.messages import Message
 from distinv.files.questions import answer
 from distinv.files.reading.row_reader import Row, RowReader
 from distinv.files.reading.table import Table
+from distinv.files.role_names import role_name
 from distinv.files.suggesting.evidence import Evidence
 from distinv.files.suggesting.row_checks import DefaultLocationCheck, UsableRowCheck
 from distinv.files.suggesting.subheadings import Subheadings
@@ -56,7 +57,7 @@ class WatchedTable(Table):
         """Ask a user who has turned guessing off for a column's role. The guess comes first."""
         answers = self.new_column(label).answers
         if role != IGNORE:
-            text = Message("read it as the {role}", role=term(role))
+            text = Message("read it as the {role}", role=role_name(role))
             guess = answer(text, columns={label: role})
             answers = (guess, *[other for other in answers if other != guess])
         text = Message("the role of column {label!r:.60} is a guess", label=label)

@@ -31,7 +31,7 @@ from distinv.api import query_builders
 from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
 from distinv.files.doubts import UNUSED_TIME, is_acknowledged
-from distinv.files.questions import answer, asking
+from distinv.files.questions import answer, asking, for_column
 from distinv.files.reading.columns import positions_of
 from distinv.files.reading.import_rows import ImportRow
 from distinv.files.reading.table import Table
@@ -234,7 +234,7 @@ async def _check_title(backend: Backend, table: Table, check: SheetCheck) -> Non
     if doubt is not None:
         note = Message(
             "the stock of {sku!r} has changed since the time in the title ({text!r}); if it was "
-            "counted then, the import needs that time as occurred_at",
+            "counted then, the import needs that time",
             sku=doubt.row.sku,
             text=text,
         )
@@ -370,10 +370,7 @@ def _as_one(questions: list[Question]) -> Question:
     answers = []
     for question in questions:
         for way in question.answers[:-1]:  # The last answer, "as of now", is needed only once.
-            label = Message(
-                "{effect} (column {label!r:.60})", effect=way.label, label=question.subject
-            )
-            answers.append(evolve(way, label=label))
+            answers.append(for_column(way, question.subject))
     return evolve(first, answers=(*answers, first.answers[-1]))
 
 

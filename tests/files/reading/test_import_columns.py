@@ -196,7 +196,7 @@ ASKED: dict[str, tuple[str, str, str, list[str], dict[str, int]]] = {
     "headings that contain new locations": (
         "set",
         "sku,Voorraad magazijn (Oost),Voorraad magazijn (West) / CUP,7,2",
-        "on_hand",
+        "column stock",
         ["per location"],
         {"CUP@Oost": 7, "CUP@West": 2},
     ),
@@ -577,7 +577,7 @@ def test_question_about_a_column_does_not_hide_an_invalid_line(
     store: InventoryStore, tmp_path: Path
 ) -> None:
     column, line = asked(store, written(tmp_path, "sku,Stock,Count / CUP,=1+1,2 / JUG,5,4"), "set")
-    assert (column.subject, line.text[:28]) == ("Count", "line 2: on_hand is a formula")
+    assert (column.subject, line.text[:26]) == ("Count", "line 2: stock is a formula")
 
 
 @pytest.mark.slow
@@ -666,12 +666,12 @@ def test_missing_location_is_rejected_in_any_line(
         ("SKU,Tunnus,Stock / ,CUP,7", "no line has a SKU in column 'SKU'", "Tunnus"),
         ("SKU,Stock,Saldo / CUP,,7", "no line has a quantity in column 'Stock'", "Saldo"),
         ("SKU,Stock,Tracked / CUP,7,no", "only lines whose stock is not tracked", "ignore"),
-        ("SKU,Name,Price,Saldo / CUP,Cup,3,7", "the required column on_hand among", "use"),
+        ("SKU,Name,Price,Saldo / CUP,Cup,3,7", "the required column stock among", "use"),
         ("Inventory / Clerk:,Ann / Code,Saldo / CUP,7", "line 3: .* 'Code', 'Saldo'", "use"),
-        ("SKU,Name,Location,Saldo / CUP,Tea cup,main,7", "line 1: .* on_hand", "Saldo"),
+        ("SKU,Name,Location,Saldo / CUP,Tea cup,main,7", "line 1: .* stock", "Saldo"),
         ("Stock, Quay, May / SKU;Saldo / CUP;7", "line 2: .* 'SKU', 'Saldo'", "Saldo"),
-        ("Teil;Zahl;Fach / CUP;7;main", "line 1: .* column sku", "Teil Zahl"),
-        ("CUP,7", "may have no headings", "on_hand"),
+        ("Teil;Zahl;Fach / CUP;7;main", "line 1: .* column SKU", "Teil Zahl"),
+        ("CUP,7", "may have no headings", "stock"),
     ],
 )
 def test_file_without_a_usable_row_names_the_cause(

@@ -130,9 +130,9 @@ def test_column_without_heading_is_reported_unless_it_holds_row_numbers(tmp_path
 @pytest.mark.parametrize(
     ("data", "message"),
     [
-        ("A,1\nB,2\n", "required columns .sku, quantity. among the headings 'A', '1'"),
+        ("A,1\nB,2\n", "required columns .SKU, quantity. among the headings 'A', '1'"),
         ("sku;amount\n", "required column quantity among the headings 'sku', 'amount'"),
-        ("sku,quantity,sku\n", "both 'sku' and 'column 3' could be the sku column"),
+        ("sku,quantity,sku\n", "both 'sku' and 'column 3' could be the SKU column"),
         (
             "sku,qty,quantity\n",
             "both 'qty' and 'quantity' could be the quantity column",

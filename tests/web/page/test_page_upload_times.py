@@ -142,7 +142,7 @@ async def test_ambiguous_order_dates_are_not_preselected(tab, date):
 async def test_names_are_preselected(client, tab, is_declined):
     await preview(tab, "Code,Product,Cost,Price,In stock\nPOT,Tea pot,2,5,7\n", "set")
     if is_declined:
-        await tab.form("answer").submit(tab, **tab.choice("ignore the column"))
+        await tab.form("answer").submit(tab, **tab.choice("Ignore the column"))
     await tab.form("book").submit(tab)
     assert (await client.get_item("POT")).name == ("" if is_declined else "Tea pot")
     assert (await client.level("POT")).on_hand == 7

@@ -1,0 +1,21 @@
+"""The words by which messages refer to the roles of columns."""
+
+from __future__ import annotations
+
+from distinv._util.messages import Message, term
+
+_NAMES = {
+    "sku": Message("SKU"),
+    "on_hand": Message("stock"),
+    "occurred_at": Message("time"),
+    "pack_size": Message("pack size"),
+    "reorder_point": Message("reorder point"),
+    "returned_quantity": Message("returned quantity"),
+    "cancelled_quantity": Message("cancelled quantity"),
+    "sale_reference": Message("original order number"),
+}
+
+
+def role_name(role: str) -> Message:
+    """Return a role in everyday words. Only options and layouts need names such as `on_hand`."""
+    return _NAMES.get(role) or term(role)

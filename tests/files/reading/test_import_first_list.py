@@ -1,0 +1,75 @@
+"""A shop's first stock list: its names, its column of stock, and its other numbers."""
+
+from __future__ import annotations
+
+import pytest
+from support.files.text_imports import TextImporter
+
+from distinv import AnswerNeeded, InventoryStore
+from distinv.files.reviewing.review import confirmed
+
+
+@pytest.fixture
+def shop(tmp_path):
+    with InventoryStore() as store:
+        yield TextImporter(store, tmp_path / "list.csv", kind="set")
+
+
+@pytest.mark.parametrize("heading", ["Product", "Item", "Tuote"])
+def test_doubt_suggests_names_which_a_list_of_items_adds_later(shop, heading):
+    text = f"SKU,Range,{heading},Stock\nA1,Home ware,Blue mug,4\nA2,Home ware,Tea pot,7"
+    (doubt,) = shop.run(text).doubts
+    assert doubt.subject == heading
+    assert shop.run(text).doubts == ()
+    assert "new import id" in shop.run(text, "items").doubts[0].text
+    shop.run(text, "items", import_id="names", **doubt.answers[0].options)
+    assert shop.store.get_item("A1").name == "Blue mug"
+    assert shop.stock == {"A1": 4, "A2": 7}
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "Code,Cost,Price,In stock\nA,2,3,7",
+        "Code,Qty,In stock\nA,7,9",
+        "Code,In stock?,Stock\nA,1,7",
+        '{"sku": "A", "in_stock": 7}',
+    ],
+)
+def test_in_stock_is_read_only_without_another_quantity(shop, text):
+    layout = shop.run(text).layout
+    assert shop.run(text, layout=layout).applied == 1
+    assert shop.stock == {"A": 7}
+
+
+def test_in_stock_that_may_be_a_flag_is_offered_first_in_plain_words(shop):
+    with pytest.raises(AnswerNeeded) as caught:
+        shop.run("Code,Cost,In stock\nA,2,1\nB,3,0")
+    (question,) = caught.value.questions
+    assert question.answers[0].options == {"columns": {"In stock": "on_hand"}}
+    assert "on_hand" not in question.text
+
+
+@pytest.mark.parametrize("heading", ["Zeta", "Damaged"])
+def test_other_numbers_share_one_doubt_until_it_is_confirmed(shop, heading):
+    text = f"SKU,Stock,Alpha,{heading}\nA,7,12,3\nB,9,40,2"
+    report = shop.run(text)
+    (doubt,) = report.doubts
+    assert f"'Alpha', '{heading}'" in doubt.text
+    assert shop.run(text, layout=report.layout).doubts == (doubt,)
+    assert shop.run(text, layout=confirmed(report).layout).doubts == ()
+    assert shop.run(text, **doubt.answers[-1].options).doubts == ()
+
+
+def test_only_a_column_added_to_a_download_is_doubted(shop):
+    headings = "SKU,Name,Unit,On hand,Reserved,Backordered,Available,Reorder point,Location"
+    row = "A,Mug,each,7,2,0,5,,main"
+    assert shop.run(f"{headings}\n{row}").doubts == ()
+    (doubt,) = shop.run(f"{headings},Zeta\n{row},6").doubts
+    assert doubt.subject == "Zeta"
+
+
+@pytest.mark.parametrize(("reason", "doubts"), [("count", 0), ("feed", 1)])
+def test_occurred_at_is_doubted_only_if_it_is_unused(shop, reason, doubts):
+    report = shop.run(f"sku,on_hand,reason,occurred_at\nA,9,{reason},2024-01-05T10:00Z")
+    assert len(report.doubts) == doubts
