@@ -67,7 +67,7 @@ def settle_a_shortfall_by_counting(clerk, office):
     clerk.page.fill("#count [name=quantity]", "4")
     enter_time(clerk, "#count", day(1))
     clerk.look("04-count")
-    clerk.book("Book the count", "this settles 2")
+    clerk.book("Book the count", "Counted 4 → 4 on hand")
     clerk.look("05-counted")
 
 
