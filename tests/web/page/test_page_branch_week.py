@@ -131,7 +131,7 @@ def reorder_the_shirts(clerk, shop):
     assert clerk.read("#supply tbody a") == ["Oxford shirt", "Blue mug", "Wool scarf"]
     clerk.look("13-reorder")
     shop.stock_up({"SHIRT": 200}, location="on-order", reference="PO-5")
-    clerk.click("Refresh")
+    clerk.click("Search")
     clerk.look("14-ordered")
     with clerk.page.expect_download() as download:
         clerk.click("Download CSV")
