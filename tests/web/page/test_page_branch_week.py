@@ -137,7 +137,8 @@ def reorder_the_shirts(clerk, shop):
         clerk.click("Download CSV")
     rows = csv.DictReader(download.value.path().read_text("utf-8-sig").splitlines())
     figures = [(row["Sold"], row["Days of supply"], row["Not sellable"]) for row in rows]
-    assert figures == [("32", "3.5", "200"), ("30", "11.2", "0"), ("6", "140", "0")]
+    # The mugs were sold out for six whole days, so 30 were sold in 22 days.
+    assert figures == [("32", "3.5", "200"), ("30", "8.8", "0"), ("6", "140", "0")]
 
 
 def test_week_in_a_branch_ends_with_the_stock_on_its_shelves(browser, shop):
