@@ -93,7 +93,7 @@ def add_to(commands: Commands) -> None:
         default=argparse.SUPPRESS,
         help="accept the backup only if it has no warning, the cluster id of the backup LAST, and "
         "no lower seq; otherwise name it FILE.doubtful and exit with status 1. Omit LAST for a "
-        "first backup",
+        "first backup (default: no such check)",
     )
     add_client(backup, required=False)
     backup.set_defaults(run=_back_up)

@@ -62,7 +62,8 @@ def add_to(commands: Commands) -> None:
         nargs="?",
         const="",
         help="also serve the live page and the HTTP API, on loopback only; if the server has a "
-        "key, every visitor needs a credential (without PORT: 8080 if it is free)",
+        "key, every visitor needs a credential. Without PORT, it uses 8080 if that is free "
+        "(default: no page)",
     )
     parser.add_argument("--name", help="server name (default: the last component of DIR)")
     parser.add_argument(
