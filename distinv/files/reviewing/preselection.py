@@ -15,9 +15,9 @@ from distinv.layout import IGNORE, Layout
 from distinv.model import Answer, Question
 
 COUNT_DECIDES = Message(
-    "This choice changes the stock, because some items were counted after they were ordered. With "
-    "their dates, those orders are not subtracted, since the count includes them. Orders that "
-    "were not yet picked at the count need “as of now”."
+    "The stock depends on this choice, because some items were counted after they were ordered. "
+    "With their dates, those orders are not subtracted, since the count includes them. Orders "
+    "that were not yet picked at the count need “as of now”."
 )
 
 

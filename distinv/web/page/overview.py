@@ -14,6 +14,7 @@ from distinv.api.stock_copy import Order, Selection, StockCopy
 from distinv.api.till_claims import is_open_claim
 from distinv.errors import DistinvError
 from distinv.model import MAIN, Change, ChangeLine, Item, Reservation
+from distinv.web.page.booked_rows import SIDE_EFFECTS
 from distinv.web.page.listing import ROWS, Row, Table, cooperatively, page_number
 from distinv.web.page.visit import PageRoute, Visit
 
@@ -89,6 +90,7 @@ async def _overview(visit: Visit) -> Response:
         recent=list(islice(_recent_changes(copy, chosen.location), RECENT)),
         leaves_claim=_leaves_claim,
         moved_lines=_moved_lines,
+        states_stock=_states_stock,
         servers_are_well=_are_servers_well(visit),
         elections=elections,
     )
@@ -103,16 +105,27 @@ def _recent_changes(copy: StockCopy, location: str) -> Iterator[Change]:
 
 
 def _moved_lines(change: Change) -> list[ChangeLine]:
-    """Return a change's lines with the units that moved, which `on_hand` hides at a short level."""
+    """Return a change's lines with the units that moved, which a shortfall or count can hide."""
+    if not any(entry.kind in SIDE_EFFECTS for entry in change.entries):
+        return list(change.lines)
+    # The reversal of a count is described by its net change.
+    ignored = ("shortfall",) if change.kind == "reverse" else SIDE_EFFECTS
     covered: Counter[tuple[str, str]] = Counter()
     for entry in change.entries:
-        if entry.kind == "shortfall":
+        if entry.kind in ignored:
             covered[entry.sku, entry.location] += entry.delta
-    if not covered:
-        return list(change.lines)
     return [
         evolve(line, delta=line.delta - covered[line.sku, line.location]) for line in change.lines
     ]
+
+
+def _states_stock(change: Change, line: ChangeLine) -> bool:
+    """Return whether a line was counted or set, so that nobody has entered its `delta`."""
+    return any(
+        entry.kind in ("set_on_hand", "apply_count")
+        for entry in change.entries
+        if entry.sku == line.sku and entry.location == line.location
+    )
 
 
 def _leaves_claim(change: Change) -> bool:

@@ -72,6 +72,20 @@ async def test_back_dated_bookings_show_the_quantity_entered(shop, book):
     await check_views(shop, undo, "−2", "7", "Already counted")
 
 
+@pytest.mark.parametrize("book", [count, stocktake])
+async def test_latest_movements_show_counted_stock_and_late_sales(shop, book):
+    async def latest():
+        feed = (await shop.text("/")).partition('class="feed">')[2]
+        return text_of(feed.partition("</li>")[0])
+
+    await shop.client.ship({"MUG": 7}, happened=True)
+    counted = await book(shop, 4)
+    assert "→ 4 on hand" in await latest()
+    await shop.client.ship({"MUG": 3}, occurred_at=counted.at - HOUR)
+    assert "−3" in await latest()
+    assert "Days in stock or sold: 7" in await shop.text("/ui/reorder")
+
+
 async def test_repeated_lines_are_added_up(shop):
     receipt = await shop.client.execute([calls.receive({"MUG": 2}), calls.receive({"MUG": 1})])
     await check_views(shop, receipt, "+3", "8")

@@ -123,6 +123,7 @@ async def test_stock_list_says_if_a_later_figure_supersedes_it(client, tab):
 async def test_order_dates_are_preselected_with_a_warning_of_the_count(client, tab, date):
     file = f"Order,Order date,SKU,Qty\nA,{date},MUG,2\n"
     assert "not yet picked" in await preview(tab, file, "orders")
+    assert "The stock depends on this choice" in tab.text
     await tab.form("book").submit(tab)
     assert await mugs(client) == 30
     assert "not yet picked" in await preview(tab, file.replace("A,", "B,"), "orders")
