@@ -3,16 +3,21 @@
 from __future__ import annotations
 
 from collections.abc import Collection
+from datetime import datetime
+from functools import cache
+from sys import intern
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
 from distinv.api import query_builders
 from distinv.api.backend import Backend
-from distinv.api.history.commands import PastEffect, commands_in
+from distinv.api.history.commands import PastCommand, PastEffect, commands_in
 from distinv.api.history.names import Kind
 from distinv.errors import UnknownCount
 from distinv.model import LedgerEntry
+
+_STOCKTAKES_KEPT = 64
 
 
 class Figure(NamedTuple):
@@ -35,9 +40,8 @@ async def read_entered(
 
     The list is empty if the command is archived or lost.
     """
-    query = replace(query_builders.command_at(seq), options={"timeout": timeout})
     entered: list[Entered] = []
-    for command in commands_in(await backend.query(query), seq):
+    for command in await _commands_at(backend, seq, timeout):
         for effect in command.effects:
             lines = tuple(line for line in effect.lines if line.sku in skus)
             if not lines:
@@ -46,6 +50,36 @@ async def read_entered(
             part = replace(command, effects=(replace(effect, lines=lines),), facts=())
             entered += [Entered(entry, figures.get(entry.sku)) for entry in part.entries()]
     return entered
+
+
+class StocktakeCache:
+    """The figures of applied stocktakes, which never change and can only be read as a whole."""
+
+    def __init__(self) -> None:
+        self._by_command: dict[tuple[int, datetime], list[dict[str, Figure]]] = {}
+
+    async def figures(
+        self, backend: Backend, entry: LedgerEntry, timeout: float
+    ) -> list[dict[str, Figure]]:
+        """Return the figures by SKU of each stocktake that an entry's command has applied."""
+        key = entry.seq, entry.at  # A restore reuses seqs.
+        stocktakes = self._by_command.pop(key, None)
+        if not stocktakes:
+            stocktakes = [
+                await _figures_of(backend, effect, timeout)
+                for command in await _commands_at(backend, entry.seq, timeout)
+                for effect in command.effects
+                if effect.kind == Kind.APPLY_COUNT
+            ]
+        self._by_command[key] = stocktakes
+        if len(self._by_command) > _STOCKTAKES_KEPT:
+            del self._by_command[next(iter(self._by_command))]
+        return stocktakes
+
+
+async def _commands_at(backend: Backend, seq: int, timeout: float) -> list[PastCommand]:
+    query = replace(query_builders.command_at(seq), options={"timeout": timeout})
+    return commands_in(await backend.query(query), seq)
 
 
 async def _figures_of(backend: Backend, effect: PastEffect, timeout: float) -> dict[str, Figure]:
@@ -60,4 +94,5 @@ async def _figures_of(backend: Backend, effect: PastEffect, timeout: float) -> d
         count = await backend.query(query_builders.get_count(effect.stocktake.id, timeout=timeout))
     except UnknownCount:
         return {}
-    return {line.sku: Figure(line.counted, line.superseded) for line in count.lines}
+    shared_figure = cache(Figure)  # Sharing figures and SKUs keeps a `StocktakeCache` small.
+    return {intern(line.sku): shared_figure(line.counted, line.superseded) for line in count.lines}

@@ -14,7 +14,7 @@ from operator import attrgetter
 from attrs import evolve, frozen
 
 from distinv.api.backend import Backend
-from distinv.api.history.entered import Entered, Figure, read_entered
+from distinv.api.history.entered import Entered, Figure, StocktakeCache, read_entered
 from distinv.api.history.names import COUNT
 from distinv.model import LedgerEntry
 
@@ -69,7 +69,10 @@ def combined(rows: Sequence[BookedRow]) -> BookedRow:
 
 
 async def read_rows(
-    backend: Backend, entries: Sequence[LedgerEntry], incomplete: Collection[int] = ()
+    backend: Backend,
+    entries: Sequence[LedgerEntry],
+    incomplete: Collection[int] = (),
+    cache: StocktakeCache | None = None,
 ) -> list[BookedRow]:
     """Return the rows of ledger entries. Both are oldest first.
 
@@ -82,8 +85,11 @@ async def read_rows(
     whole: dict[int, list[Entered]] = {}
 
     async def read(backend: Backend, seq: int) -> None:
-        skus = {entry.sku for entry in listed[seq]}
-        whole[seq] = await read_entered(backend, seq, skus, _TIMEOUT_S)
+        if cache is not None and seq not in incomplete:
+            whole[seq] = await _with_stocktake(backend, listed[seq], cache)
+        if not whole.get(seq):
+            skus = {entry.sku for entry in listed[seq]}
+            whole[seq] = await read_entered(backend, seq, skus, _TIMEOUT_S)
 
     if not backend.is_partitioned:
         seqs = [seq for seq in listed if seq in incomplete or any(map(_hides_figure, listed[seq]))]
@@ -92,6 +98,21 @@ async def read_rows(
     for seq, own in listed.items():
         rows += _listed_rows(own, whole.get(seq) or [Entered(entry) for entry in own])
     return rows
+
+
+async def _with_stocktake(
+    backend: Backend, entries: list[LedgerEntry], cache: StocktakeCache
+) -> list[Entered]:
+    """Add figures to a command's entries. Return none, unless they are all of one stocktake."""
+    if any(entry.kind not in ("apply_count", *SIDE_EFFECTS) for entry in entries):
+        return []
+    stocktakes = await cache.figures(backend, entries[0], _TIMEOUT_S)
+    if len(stocktakes) != 1:
+        return []
+    return [
+        Entered(entry, None if entry.kind in SIDE_EFFECTS else stocktakes[0].get(entry.sku))
+        for entry in entries
+    ]
 
 
 def _hides_figure(entry: LedgerEntry) -> bool:

@@ -45,7 +45,7 @@ async def newest_rows(
     visit: Visit, entries: Sequence[LedgerEntry], incomplete: Collection[int]
 ) -> list[ItemRow]:
     """Like `read_rows`, but with items, and both the entries and the rows are newest first."""
-    rows = await read_rows(backend_of(visit.client), entries[::-1], incomplete)
+    rows = await read_rows(backend_of(visit.client), entries[::-1], incomplete, visit.stocktakes)
     return await with_items(visit, rows[::-1])
 
 

@@ -23,6 +23,7 @@ from distinv import errors
 from distinv._util.collation import natural_key
 from distinv._util.messages import text_of, translate
 from distinv.api.backend import backend_of
+from distinv.api.history.entered import StocktakeCache
 from distinv.api.history.features import Feature, all_support
 from distinv.api.open_orders import Obstacle, ShortageError, obstacles_of
 from distinv.client.client import InventoryClient
@@ -138,8 +139,10 @@ class Visit:
         routes: Sequence[PageRoute],
         clock: ClusterClock,
         counting_lock: anyio.Lock,
+        stocktakes: StocktakeCache,
     ) -> None:
         self.request = request
+        self.stocktakes = stocktakes
         self.clock = clock
         self.counting_lock = counting_lock
         """Keeps this process from changing a stocktake between a query and a command."""

@@ -10,6 +10,7 @@ import pytest
 from support.web.markup import cells, text_of
 
 from distinv import calls
+from distinv.api import query_builders
 from distinv.testing import jumping_clock
 
 pytestmark = [pytest.mark.anyio, pytest.mark.slow]
@@ -84,6 +85,17 @@ async def test_latest_movements_show_counted_stock_and_late_sales(shop, book):
     await shop.client.ship({"MUG": 3}, occurred_at=counted.at - HOUR)
     assert "−3" in await latest()
     assert "Days in stock or sold: 7" in await shop.text("/ui/reorder")
+
+
+async def test_stocktake_is_read_once_for_all_of_its_items(shop, monkeypatch):
+    await shop.client.put_item("CUP")
+    opened = await shop.client.open_count()
+    await shop.client.record_count(opened, {"MUG": 4, "CUP": 9})
+    await shop.client.ship({"MUG": 1})
+    await shop.client.apply_count(opened)
+    assert cells(await shop.text("/ui/article?sku=CUP"), "history")[1][4:6] == ["9", "9"]
+    monkeypatch.delattr(query_builders, "get_count")
+    assert cells(await shop.text(MUG), "history")[1][4:6] == ["4", "3"]
 
 
 async def test_repeated_lines_are_added_up(shop):
