@@ -31,6 +31,8 @@ VERSION = tomllib.loads((HERE.parents[1] / "pyproject.toml").read_text("utf-8"))
 
 UNRELEASED: set[str] = set()
 """The messages, queries, results and trailing fields that were added since the last release."""
+STORED_ONLY_WHEN_UPGRADED: set[str] = set()
+"""The new types and fields of effects that are not written under any released protocol."""
 
 FEATURES = {
     1: "",
@@ -150,6 +152,15 @@ def test_released_commands_gain_no_field(today: dict) -> None:
     found = differences(pinned(LAST), today, LOGGED)
     assert not [where for where, how in found.items() if how == "new field"], (
         "a released server would apply the command differently; declare another command instead"
+    )
+
+
+def test_effects_keep_their_stored_form(today: dict) -> None:
+    changed = differences(pinned(LAST), today, ["effects"]).keys()
+    assert changed == STORED_ONLY_WHEN_UPGRADED, (
+        f"the stored form of {sorted(changed)} has changed, so released servers would compute "
+        f"another state digest. Store it only from protocol {LAST + 1} on, run `pytest --all "
+        "tests/releases/test_clients_of_each_release.py`, and list it in STORED_ONLY_WHEN_UPGRADED"
     )
 
 
