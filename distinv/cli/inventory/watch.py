@@ -111,13 +111,14 @@ async def _cancel_when_reader_is_gone(scope: CancelScope) -> None:
 
 
 async def _print_changes(options: argparse.Namespace, client: InventoryClient) -> None:
-    from distinv.api.backend import backend_of
+    from distinv.api.paging import AsyncStream
     from distinv.model import Change
 
     kinds = None if options.kind is None else [kind.strip() for kind in options.kind.split(",")]
-    watch = backend_of(client).watch(
+    watch = client.watch(
         prefix=options.prefix, location=options.location, after=options.after, kinds=kinds
     )
+    assert isinstance(watch, AsyncStream)
     print_change: Callable[[Change | Progress], None] | None = None
     printed = 0
     async for first in watch:
