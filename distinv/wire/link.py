@@ -133,6 +133,8 @@ class _Segment(msgspec.Struct):
     ahead_bytes: int
     """Number of bytes in flight when this segment was first sent, including its own."""
     retransmitted: bool = False
+    backoff_us: int = 0
+    """Time for which further requests are ignored after a retransmission on a slow line."""
 
 
 class LinkSender:
@@ -399,16 +401,30 @@ class LinkSender:
             return self._smoothed_us // 2  # A longer wait would leave a short path idle.
         return min(self.round_trip_us * 3 // 2, 3 * QUEUE_US)
 
+    def _back_off(self, segment: _Segment) -> None:
+        """Double a segment's wait, as in Karn's algorithm.
+
+        Retransmitted segments yield no round-trip sample. With an estimate that is too low, their
+        copies would fill the line, and every later segment would need a retransmission too.
+        """
+        doubled_us = max(QUEUE_US, 2 * segment.backoff_us)
+        segment.backoff_us = min(doubled_us, self._timing.link_retransmit_ceiling_us)
+
     def _queue_retransmits(self, first: int, count: int, now: int) -> None:
         # Skip segments whose last retransmission may still be in flight.
         settled = now - max(self._timing.link_nak_us // 2, self._smoothed_us)
-        if self._bottleneck.is_limiting(self._in_flight_bytes):
+        is_slow = self._bottleneck.is_limiting(self._in_flight_bytes)
+        if is_slow:
             settled -= self._swing_us()
         for seq in range(max(first, self._base), min(first + count, self._next)):
             segment = self._in_flight[seq - self._base]
+            if now - segment.sent_at < segment.backoff_us:
+                continue
             if not segment.retransmitted or segment.sent_at <= settled:
                 if segment.retransmitted and seq not in self._retransmits:
                     self._bottleneck.on_requested(len(segment.payload), self._in_flight_bytes)
+                    if is_slow:
+                        self._back_off(segment)
                 self._retransmits[seq] = None
                 # A path with a short queue drops datagrams before its delay grows.
                 self._extension_bytes -= self._extension_bytes // _WINDOW_STEP_DIVISOR
