@@ -16,6 +16,7 @@ from support.polling import eventually
 from support.upgradable_servers import TIMEOUT_S, TODAY, UpgradableServers
 
 from distinv.runtime.maintenance.verification import verify
+from distinv.wire.versions import NEWEST_PROTOCOL
 
 pytestmark = [pytest.mark.slow, pytest.mark.anyio]
 
@@ -125,7 +126,7 @@ async def test_each_sold_unit_is_booked_once_through_a_rolling_upgrade(tmp_path_
 
         async def has_new_protocol():
             await client.put_item("TEA")  # Only a command moves the cluster.
-            return await tally.protocols() == {8}
+            return await tally.protocols() == {NEWEST_PROTOCOL}
 
         async with till_process(release, servers, tmp_path) as till:
             await tally.sell(till, TEA=1, MUG=5)
@@ -146,20 +147,20 @@ async def test_each_sold_unit_is_booked_once_through_a_rolling_upgrade(tmp_path_
             await upgrade_while_selling(third, till)
             await eventually(has_new_protocol, TIMEOUT_S, every_s=0.2)
             await tally.sell(till, TEA=1, MUG=2)
-            await tally.check(till, protocol=8, claimed={"MUG": 14, "BAG": 5})
+            await tally.check(till, protocol=NEWEST_PROTOCOL, claimed={"MUG": 14, "BAG": 5})
 
             await tally.deliver(MUG=6, BAG=1)
-            await tally.check(till, protocol=8, claimed={"MUG": 8, "BAG": 4})
+            await tally.check(till, protocol=NEWEST_PROTOCOL, claimed={"MUG": 8, "BAG": 4})
 
         async with till_process(TODAY, servers, tmp_path) as till:
-            await tally.check(till, protocol=8, short={"MUG": 8, "BAG": 4})
+            await tally.check(till, protocol=NEWEST_PROTOCOL, short={"MUG": 8, "BAG": 4})
 
             await tally.sell(till, TEA=2)
             await tally.sell(till, TEA=1, MUG=3, BAG=1)
-            await tally.check(till, protocol=8, short={"MUG": 11, "BAG": 5})
+            await tally.check(till, protocol=NEWEST_PROTOCOL, short={"MUG": 11, "BAG": 5})
 
             await tally.deliver(MUG=11, BAG=8)
-            await tally.check(till, protocol=8)
+            await tally.check(till, protocol=NEWEST_PROTOCOL)
 
         assert {claim.state async for claim in client.iter_reservations()} == {"fulfilled"}
         assert [level async for level in client.iter_shortfalls()] == []

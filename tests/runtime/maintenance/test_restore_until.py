@@ -105,7 +105,11 @@ def test_result_equals_the_store_just_before_that_command(seed: int, tmp_path: P
     for seq in random.sample([seq for seq in before if seq <= end], 5):
         expected, time_us = before[seq]
         info = restored(server.path, seq)
-        assert contents(info.path) == expected
+        found = contents(info.path)
+        # A restore upgrades the store, and so indexes inherited references. `verify` checks those.
+        references = found["ledger_references"]
+        found["ledger_references"] = [row for row in references if row[0][:1] != b"\0"]
+        assert found == expected
         assert info.seq < seq
         assert info.time_us <= time_us
 
