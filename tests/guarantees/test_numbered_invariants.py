@@ -69,6 +69,18 @@ distinv/wire/passing_over.py
  3. Whoever has used a cluster stays with it.
     server/membership/test_namesakes.py::test_whoever_has_used_a_cluster_stays_with_it
 
+distinv/till/lockstep.py
+ 1. Each receipt is booked once, whichever commands of a window arrive.
+    till/test_till_windows.py::test_interrupted_window_books_nothing_twice_after_its_keys_expire
+ 2. Commands leave in the order of the visits.
+    till/test_till_windows.py::test_returned_goods_are_sold_again_in_one_window_without_a_shortfall
+ 3. Responses are handled in that order.
+    till/test_till_windows.py::test_rest_of_a_window_does_not_hide_a_restore
+ 4. After a failure, no visit sends or saves anything.
+    till/test_till_windows.py::test_rest_of_a_window_does_not_hide_a_restore
+ 5. A command that is no longer wanted is dropped.
+    till/test_till_windows.py::test_void_corrects_a_sent_receipt_and_drops_an_unsent_one
+
 distinv/till/booking.py
  1. Booked units never exceed a receipt's lines.
     till/test_till_booking.py::test_command_with_an_unknown_outcome_takes_effect_once

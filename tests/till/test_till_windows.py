@@ -54,8 +54,7 @@ def test_interrupted_window_books_nothing_twice_after_its_keys_expire(shop, till
     assert sorted(booked_numbers(shop)) == list("012345")
 
 
-@pytest.mark.slow
-def test_void_in_a_window_corrects_a_sent_receipt_and_drops_an_unsent_one(shop, till):
+def test_void_corrects_a_sent_receipt_and_drops_an_unsent_one(shop, till):
     sell_mugs(till, WINDOW + 2)
     before_command(till, 1, lambda: till.void(0) or till.void(WINDOW))
     assert till.sync()
