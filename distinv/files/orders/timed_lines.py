@@ -43,6 +43,22 @@ def undated_returns(planned: Sequence[tuple[Order, Plan]], ledger: OrderLedger) 
     return lines
 
 
+def cancellations(planned: Sequence[tuple[Order, Plan]], ledger: OrderLedger) -> list[TimedLine]:
+    """Return the lines that cancel or reduce a booked sale, each with the time of that sale."""
+    lines = []
+    for order, plan in planned:
+        corrections = [back for back in plan.back if back.is_correction and back.seq != PLANNED_SEQ]
+        if not corrections:
+            continue
+        line_of = {row.sku: row.line for row in order.of("sold", "cancelled")}
+        first_line = order.lines[0]  # A changed order may no longer list the item.
+        for back in corrections:
+            if sold_us := back.sold_us or _first_sale_us(ledger, order.reference):
+                line = line_of.get(back.sku, first_line)
+                lines.append(TimedLine(line, (back.sku, back.location), sold_us))
+    return lines
+
+
 def _is_undated_return(back: TakeBack) -> bool:
     """Cancelled goods are no return: they have the time of their sale."""
     if back.row is None:

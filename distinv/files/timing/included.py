@@ -3,6 +3,9 @@
 The servers leave out a movement that is dated before a count. They cannot do so for a return
 without a time, or for a movement before an overwrite, whose figure may or may not include it. Only
 a count can tell, so such lines are booked, and the file gets one doubt.
+
+A cancellation has the opposite risk. It adds nothing after a count, which is right only if the
+count included the order's goods.
 """
 
 from __future__ import annotations
@@ -49,22 +52,51 @@ async def doubt_included_lines(
     table: Table,
     dated: Callable[[], Iterable[TimedLine]],
     undated_returns: Sequence[TimedLine] = (),
+    cancellations: Sequence[TimedLine] = (),
 ) -> None:
-    """Add the doubt, if there is a cause. Each undated return has the time of its sale."""
+    """Add the doubt, if there is a cause. Returns and cancellations have their sale's time."""
+    texts = []
+    if text := await _booked_twice(backend, table, dated, undated_returns):
+        texts.append(text)
+    if text := await _not_restocked(backend, cancellations):
+        texts.append(text)
+    if texts:
+        book = answer(Message("book these lines anyway"))
+        table.doubts.append(Question(ALREADY_IN_STOCK, "", join_messages("; ", texts), (book,)))
+
+
+async def _booked_twice(
+    backend: Backend,
+    table: Table,
+    dated: Callable[[], Iterable[TimedLine]],
+    undated_returns: Sequence[TimedLine],
+) -> Message | None:
+    """Describe the lines that change the stock, although it may already include them."""
     causes = []
     if cause := await _return_before_count(backend, undated_returns):
         causes.append(cause)
     if table.has_dated_rows and (cause := await _line_before_overwrite(backend, table, dated)):
         causes.append(cause)
     if not causes:
-        return
-    text = Message(
+        return None
+    return Message(
         "some lines may already be in the stock, and would then count twice: {causes}. Count the "
         "items of such lines after the import",
         causes=join_messages("; ", causes),
     )
-    book = answer(Message("book these lines anyway"))
-    table.doubts.append(Question(ALREADY_IN_STOCK, "", text, (book,)))
+
+
+async def _not_restocked(backend: Backend, cancellations: Sequence[TimedLine]) -> Message | None:
+    """Describe the cancellations whose goods a count may have left out as sold."""
+    counted_us = await _count_times(backend, {line.level for line in cancellations})
+    doubtful = [line for line in cancellations if line.time_us <= counted_us.get(line.level, 0)]
+    if not doubtful:
+        return None
+    return Message(
+        "cancelled units add no stock if their item has been counted since the sale ({lines}). If "
+        "that count left them out, the stock is too low: count these items after the import",
+        lines=_listed(doubtful),
+    )
 
 
 async def _return_before_count(backend: Backend, returns: Sequence[TimedLine]) -> Message | None:

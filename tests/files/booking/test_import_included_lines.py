@@ -48,10 +48,33 @@ def test_undated_return_after_a_count_is_booked_with_a_doubt(shop, doubt, line, 
     assert shop.mugs == 20
 
 
-def test_cancellation_and_return_of_a_later_sale_cause_no_doubt(shop, doubt):
+@pytest.mark.parametrize("counted", [17, 20])
+@pytest.mark.parametrize("line", ["1,MUG,3,,cancelled", "1,MUG,3,2,paid", "1,MUG,1,,paid"])
+def test_cancellation_after_a_count_is_booked_with_a_doubt(shop, doubt, line, counted):
     doubt(ORDERS, "1,MUG,3,,paid")
+    shop.at(10).count_mugs(counted)
+    shop.at(12)
+    lines = "reference,sku,quantity,cancelled_quantity,status", line
+    assert "too low" in doubt(*lines, changed_orders="update", dry_run=True)
+    assert "('MUG' in line 2)" in doubt(*lines, changed_orders="update")
+    assert not doubt(*lines, changed_orders="update")
+    assert shop.mugs == counted
+
+
+def test_cancellation_during_a_stocktake_is_booked_with_a_doubt(shop, doubt):
+    doubt(ORDERS, "1,MUG,3,,paid")
+    count = shop.at(10).open_count()
+    shop.record_count(count, {"MUG": 17})
+    shop.at(12)
+    assert "too low" in doubt(ORDERS, "1,MUG,3,,cancelled")
+    shop.apply_count(count)
+    assert shop.mugs == 17
+
+
+def test_cancellation_and_return_of_a_later_sale_cause_no_doubt(shop, doubt):
     shop.at(10).count_mugs(20)
     shop.at(12).ship({"MUG": 2}, reference="2")
+    doubt(ORDERS, "1,MUG,3,,paid")
     assert not doubt(ORDERS, "1,MUG,3,,cancelled", "2,MUG,2,1,paid", "3,MUG,2,1,paid")
 
 
