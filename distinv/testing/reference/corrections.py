@@ -18,7 +18,6 @@ from distinv.testing.reference.shelf import outcome, readable, settle
 from distinv.testing.reference.shortfalls import cover, cover_or_check
 from distinv.testing.reference.state import State
 from distinv.testing.reference.timeline import Correction, Event, Instant
-from distinv.testing.reference.transit import note_overdrafts
 
 
 def reverses_counts(reversal: Reversal) -> bool:
@@ -39,7 +38,6 @@ def book_correction(state: State, reversal: Reversal) -> None:
             # Nobody knows whether the later `set_on_hand` has already made up for the mistake.
             raise Rejection("rejected")
     actual = {key: level_outcome.delta for key, level_outcome in outcomes.items()}
-    note_overdrafts(state, reversal, negated(actual))
     cover(state, {key: -actual[key] for key in actual if _may_fall_short(state, reversal, key)})
     cover_or_check(state, negated(actual))
     for key, level_outcome in outcomes.items():

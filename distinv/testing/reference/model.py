@@ -26,7 +26,6 @@ from distinv.testing.reference.rows import Row, matching
 from distinv.testing.reference.shortfalls import pay_off
 from distinv.testing.reference.sourcing import only_source
 from distinv.testing.reference.state import PastLevels, State
-from distinv.testing.reference.transit import check_overdrafts
 from distinv.wire.versions import NEWEST_PROTOCOL, Since
 
 __all__ = ["OPENING", "Operation", "ReferenceModel", "Result", "all_pages", "build", "plain"]
@@ -111,7 +110,7 @@ class ReferenceModel:
             value = _run(state, operations)
         except Rejection as rejection:
             failed_index = max(0, len(state.effects.operations) - 1)
-            error = {"operation": failed_index} | rejection.error | {"seq": state.seq}
+            error = rejection.error | {"seq": state.seq, "operation": failed_index}
             return Result(error, error)
         state.history[state.seq] = state.effects
         self.state = state
@@ -328,7 +327,6 @@ def _run(state: State, operations: Sequence[Operation]) -> Any:
         state.effects.operations.append(about)
         value = _definition(name).run(state, **own)
         pay_off(state)
-    check_overdrafts(state)
     return value
 
 

@@ -17,7 +17,6 @@ from distinv.testing.reference.reversal_plan import Reversal, plan_reversal
 from distinv.testing.reference.rows import Row
 from distinv.testing.reference.shortfalls import cover_or_check
 from distinv.testing.reference.state import Effects, NominalUnits, Origin, State
-from distinv.testing.reference.transit import note_overdrafts
 from distinv.testing.reference.undoing import give_back
 from distinv.wire.versions import Since
 
@@ -67,9 +66,7 @@ def reverse(
         _withdraw_plain_reversal(state, seq, lines)
     reversal = plan_reversal(state, seq, lines, location, restock)
     if reversal.is_movement and not reverses_counts(reversal):  # A count cannot be returned.
-        leaving = uncounted(state, negated(reversal.deltas))
-        note_overdrafts(state, reversal, leaving)
-        cover_or_check(state, leaving)
+        cover_or_check(state, uncounted(state, negated(reversal.deltas)))
         book(state, reversal.deltas)
     else:
         book_correction(state, reversal)

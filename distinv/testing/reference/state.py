@@ -97,15 +97,6 @@ class PastLevels(NamedTuple):
     rows: dict[LevelKey, Row]
 
 
-class Overdraft(NamedTuple):
-    """Units that a reversal has taken from an unsellable level that lacked them. See `transit`."""
-
-    key: LevelKey
-    shortfall_max: int
-    shortage: Row
-    operation: int
-
-
 @define
 class Effects:
     """The changes caused by one command, or by reservations that expire."""
@@ -118,7 +109,6 @@ class Effects:
     """Like `moved`, but without the entries of the `DERIVED_KINDS`."""
     unsettled: dict[LevelKey, None] = Factory(dict)
     """The short levels that the current operation has touched, as an ordered set."""
-    overdrafts: list[Overdraft] = Factory(list)
     occurrences: dict[LevelKey, Occurrence] = Factory(dict)
     """When the last movement of each level happened."""
     implied: list[Row] = Factory(list)
