@@ -45,7 +45,8 @@ from attrs import frozen
 
 from distinv._util.reordering import Reordering
 from distinv.config import Limits, Timing
-from distinv.wire.bottleneck import FLOOR_BYTES, QUEUE_US, Bottleneck, Sample
+from distinv.wire.bbr import FLOOR_BYTES, SendState
+from distinv.wire.bottleneck import Bottleneck
 from distinv.wire.events import Stats
 from distinv.wire.frame import (
     DATA_BYTES,
@@ -78,6 +79,10 @@ EXTENDED_WINDOWS = 6
 """On a long path, the window grows to at most this multiple of its size in bytes and segments."""
 _LONG_PATH_US = 15_000
 """Round-trip time from which the window is extended. Below it, the default allows 17 MB/s."""
+_QUEUE_US = 50_000
+"""A typical queueing delay on a slow line."""
+_TRANSFER_BYTES = 4 << 10
+"""With less data than this, a link cannot fill a line, and does not measure it."""
 _MIN_SPLIT_DIVISOR = 4
 """Do not split a segment just to fill a space smaller than 1/4 of a segment."""
 _PROMPT_ACKS_AFTER_LOSS = 100
@@ -130,8 +135,8 @@ class _Segment(msgspec.Struct):
     """Number of bytes that remained in the queue when this segment was cut."""
     offset: int
     """Number of bytes in all earlier segments of the stream."""
-    ahead_bytes: int
-    """Number of bytes in flight when this segment was first sent, including its own."""
+    state: SendState | None
+    """None unless the segment is part of a transfer."""
     retransmitted: bool = False
     backoff_us: int = 0
     """Time for which further requests are ignored after a retransmission on a slow line."""
@@ -261,6 +266,9 @@ class LinkSender:
         if limit_bytes < window_bytes:
             window_bytes = limit_bytes
             segment_bytes = min(segment_bytes, limit_bytes // WINDOW_FLOOR_SEGMENTS)
+        state = None
+        if stream.waiting_bytes and stream.waiting_bytes + self._in_flight_bytes > _TRANSFER_BYTES:
+            state = self._send_state(window_bytes, now)
         while (size := stream.waiting_bytes) and seq < end:
             if size > segment_bytes:
                 size = segment_bytes
@@ -277,9 +285,7 @@ class LinkSender:
             room -= DATA_BYTES + size
             offset = self._acked_bytes + self._in_flight_bytes
             self._in_flight_bytes += size
-            flight.append(
-                _Segment(payload, now, now, stream.waiting_bytes, offset, self._in_flight_bytes)
-            )
+            flight.append(_Segment(payload, now, now, stream.waiting_bytes, offset, state))
             seq += 1
         if seq > first:
             self._probe_at = now + self._probe_wait_us()
@@ -289,6 +295,13 @@ class LinkSender:
         if self._retransmits and self._retransmit_at > now:
             self.wake_at = min(self.wake_at, self._retransmit_at)
         return chunks
+
+    def _send_state(self, window_bytes: int, now: int) -> SendState:
+        bbr = self._bottleneck.bbr
+        if not self._in_flight or self._in_flight[-1].state is None:
+            bbr.restart(now)
+        pending_bytes = self._stream.waiting_bytes + self._in_flight_bytes
+        return bbr.on_send(now, is_app_limited=pending_bytes < window_bytes)
 
     def _probe_wait_us(self) -> int:
         return max(self._timing.link_nak_us, 2 * self._smoothed_us, 2 * self._bound_us)
@@ -352,12 +365,14 @@ class LinkSender:
                 retransmitted = segment
         acked_bytes = before_bytes - self._in_flight_bytes
         self._acked_bytes += acked_bytes
-        if before_bytes > FLOOR_BYTES // 2:
-            if retransmitted:
-                self._bottleneck.on_repaired(acked_bytes, before_bytes)
-            else:
-                sample = Sample(acked_bytes, now - segment.sent_at, segment.ahead_bytes)
-                self._bottleneck.on_ack(sample, before_bytes, now)
+        if segment.state is not None:
+            self._bottleneck.on_ack(
+                segment.state,
+                acked_bytes=acked_bytes,
+                flight_bytes=self._in_flight_bytes,
+                is_repair=retransmitted is not None,
+                now=now,
+            )
         if segment.bytes_after:
             self.transfer.advance(now)
         elif self.transfer.is_open:
@@ -397,9 +412,9 @@ class LinkSender:
 
     def _swing_us(self) -> int:
         """Return the time by which a round trip on a slow line may exceed the average."""
-        if self.round_trip_us <= QUEUE_US:
+        if self.round_trip_us <= _QUEUE_US:
             return self._smoothed_us // 2  # A longer wait would leave a short path idle.
-        return min(self.round_trip_us * 3 // 2, 3 * QUEUE_US)
+        return min(self.round_trip_us * 3 // 2, 3 * _QUEUE_US)
 
     def _back_off(self, segment: _Segment) -> None:
         """Double a segment's wait, as in Karn's algorithm.
@@ -407,7 +422,7 @@ class LinkSender:
         Retransmitted segments yield no round-trip sample. With an estimate that is too low, their
         copies would fill the line, and every later segment would need a retransmission too.
         """
-        doubled_us = max(QUEUE_US, 2 * segment.backoff_us)
+        doubled_us = max(_QUEUE_US, 2 * segment.backoff_us)
         segment.backoff_us = min(doubled_us, self._timing.link_retransmit_ceiling_us)
 
     def _queue_retransmits(self, first: int, count: int, now: int) -> None:

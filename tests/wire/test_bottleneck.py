@@ -4,80 +4,28 @@ import pytest
 from lossy_network import SECOND, Faults, Network, pair
 
 from distinv.transport.api import Address
-from distinv.wire.bottleneck import FLOOR_BYTES, UNLIMITED, Bottleneck, Sample
-
-FITTING_BYTES = 18_750
-"""The bytes that cross 1 Mbit/s in a round trip of 100 ms and a queue of 50 ms."""
+from distinv.wire.bbr import UNLIMITED
+from distinv.wire.bottleneck import Bottleneck
 
 
-class Path:
-    """A path with a round trip of 100 ms, which acknowledges every 10 ms."""
-
-    def __init__(self) -> None:
-        self.bottleneck = Bottleneck(50_000)
-        self.now = 0
-        self.acknowledge(1, delay_us=0)
-
-    def acknowledge(
-        self, count: int, *, delay_us: int, size: int = 1_250, flight: int = 200_000
-    ) -> int:
-        """Return the limit after `count` acknowledgements."""
-        for _ in range(count):
-            self.now += 10_000
-            self.bottleneck.on_ack(Sample(size, 100_000 + delay_us, flight), flight, self.now)
-        return self.bottleneck.limit_bytes
+def test_overflow_sets_a_limit_that_grows_until_it_ends() -> None:
+    bottleneck = Bottleneck(100_000)
+    bottleneck.on_requested(40_000, 80_000)
+    assert bottleneck.limit_bytes == UNLIMITED
+    bottleneck.on_requested(1, 80_000)
+    assert bottleneck.limit_bytes == 10_000
+    sent = bottleneck.bbr.on_send(0, is_app_limited=False)
+    bottleneck.on_ack(sent, acked_bytes=8_000, flight_bytes=0, is_repair=True, now=1)
+    assert bottleneck.limit_bytes == 11_000
+    bottleneck.on_ack(sent, acked_bytes=400_000, flight_bytes=0, is_repair=False, now=2)
+    assert bottleneck.limit_bytes == UNLIMITED
 
 
-def test_bottleneck_follows_the_rate_of_the_line_until_the_queue_is_gone() -> None:
-    path = Path()
-    assert path.acknowledge(8, delay_us=80_000) == FITTING_BYTES
-    assert path.acknowledge(200, delay_us=0) == UNLIMITED
-
-
-def test_bottleneck_ignores_a_busy_receiver() -> None:
-    assert Path().acknowledge(20, delay_us=300_000, size=64_000) == UNLIMITED
-
-
-def test_bottleneck_ignores_a_few_late_acknowledgements() -> None:
-    path = Path()
-    for _ in range(10):
-        assert path.acknowledge(3, delay_us=300_000) == UNLIMITED
-        path.acknowledge(1, delay_us=0)
-
-
-def test_bottleneck_ignores_a_window_that_nearly_fits() -> None:
-    assert Path().acknowledge(20, delay_us=140_000, flight=30_000) == UNLIMITED
-
-
-def test_bottleneck_ignores_a_delay_that_a_small_window_cannot_cause() -> None:
-    path = Path()
+def test_small_window_cannot_overflow_a_buffer() -> None:
+    bottleneck = Bottleneck(100_000)
     for _ in range(100):
-        path.bottleneck.on_requested(1, 9)
-        assert path.acknowledge(1, delay_us=SECOND, size=1, flight=9) == UNLIMITED
-
-
-def test_bottleneck_ignores_a_window_that_is_acknowledged_at_once() -> None:
-    assert Path().acknowledge(20, delay_us=SECOND, size=20_000, flight=20_000) == UNLIMITED
-
-
-def test_bottleneck_recovers_from_a_longer_route() -> None:
-    path = Path()
-    path.acknowledge(8, delay_us=80_000)
-    assert path.acknowledge(100, delay_us=300_000, flight=FITTING_BYTES) >= 2 * FITTING_BYTES
-
-
-def test_bottleneck_leaves_the_floor_if_the_delay_remains() -> None:
-    path = Path()
-    assert path.acknowledge(8, delay_us=300_000, size=200) == FLOOR_BYTES
-    assert path.acknowledge(8, delay_us=300_000, size=200, flight=FLOOR_BYTES) > FLOOR_BYTES
-
-
-def test_bottleneck_shrinks_once_for_a_loss_behind_a_queue() -> None:
-    path = Path()
-    path.acknowledge(8, delay_us=80_000)
-    for _ in range(2):
-        path.bottleneck.on_repaired(1, FITTING_BYTES)
-        assert path.bottleneck.limit_bytes == FITTING_BYTES * 3 // 4
+        bottleneck.on_requested(1_000, 9_000)
+    assert bottleneck.limit_bytes == UNLIMITED
 
 
 @pytest.mark.parametrize("outage_us", [0, SECOND])
@@ -115,7 +63,7 @@ def test_leftover_limit_does_not_slow_the_repairs_on_a_fast_network() -> None:
         a, b = pair(network)
         a.send(b, b"first")
         network.run(5 * SECOND)
-        a.endpoint._peers[b.id]._sender._bottleneck.limit_bytes = limit_bytes
+        a.endpoint._peers[b.id]._sender._bottleneck._set_overflow_limit(limit_bytes)
         began = network.now
         for count in range(2, 40):
             a.send(b, bytes(15_000))

@@ -44,3 +44,10 @@ def test_limit_follows_a_much_longer_route() -> None:
     )
     unlimited_seconds = 9.2
     assert transfer(line, messages=20, seed=1).seconds <= RATIO_MAX * unlimited_seconds
+
+
+@pytest.mark.slow
+def test_heavy_jitter_does_not_throttle_a_limited_link() -> None:
+    line = Line(mbit=5, round_trip_ms=60, jitter_ms=40, buffer_ms=800)
+    unlimited_seconds = 3.87
+    assert transfer(line, messages=20, seed=1).seconds <= RATIO_MAX * unlimited_seconds
