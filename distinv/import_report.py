@@ -8,7 +8,7 @@ from typing import Literal
 
 from attrs import field, frozen
 
-from distinv._util.pickles import load_older_pickles
+from distinv._util.compat.pickles import load_older_pickles
 from distinv._util.plain_data import PlainData
 from distinv.layout import Layout
 from distinv.model import LevelChange, Line, LineError, Question, StatusCount

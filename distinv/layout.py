@@ -12,11 +12,11 @@ from typing import Any, Literal, TypeAlias
 
 from attrs import asdict, evolve, field, fields_dict, frozen
 
+from distinv._util.compat.pickles import load_older_pickles
 from distinv._util.durable import Durability, replacement
 from distinv._util.layout_limits import SIZE_MAX, check_limits, check_settings, check_text
 from distinv._util.messages import Message, text_of
 from distinv._util.paths import expand_home
-from distinv._util.pickles import load_older_pickles
 from distinv._util.plain_data import PlainData
 from distinv.errors import InvalidRequest, StorageError
 

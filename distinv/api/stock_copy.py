@@ -18,7 +18,7 @@ from typing import Literal, TypeAlias
 import msgspec
 
 from distinv._util.collation import folded, natural_key
-from distinv.api.till_claims import OpenClaims
+from distinv.api.compat.till_claims import OpenClaims
 from distinv.api.values import item_of, location_of
 from distinv.api.watching import changes_of
 from distinv.inventory.protocol.barcodes import codes_of

@@ -9,7 +9,7 @@ from uuid import UUID
 
 from attrs import evolve, field, frozen
 
-from distinv._util.pickles import load_older_pickles
+from distinv._util.compat.pickles import load_older_pickles
 from distinv._util.plain_data import PlainData
 from distinv.api.arguments import flag, time_us_of
 from distinv.checkout.baskets import Basket, basket_of, joined, of_items, outstanding, summed

@@ -11,8 +11,8 @@ from typing import NamedTuple
 
 from attrs import field, frozen
 
+from distinv._util.compat.pickles import load_older_pickles
 from distinv._util.hosts import format_address
-from distinv._util.pickles import load_older_pickles
 from distinv._util.plain_data import PlainData
 from distinv._util.times import (
     format_time,

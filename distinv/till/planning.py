@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections import Counter
 
 from distinv.api import paging, query_builders
-from distinv.till import claims, older_servers, steps
+from distinv.till import steps
+from distinv.till.compat import claims, older_servers
 from distinv.till.context import Context
 from distinv.till.records import Entry, Wait, total
 from distinv.till.steps import Plan, Shelf

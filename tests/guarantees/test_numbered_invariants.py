@@ -408,7 +408,7 @@ distinv/sharedlog/relay.py
 
 OTHER_NUMBERED_LISTS = {
     "distinv/core/candidate.py",  # The phases of a campaign.
-    "distinv/inventory/state/older_reports.py",  # The queries of a report.
+    "distinv/inventory/compat/older_reports.py",  # The queries of a report.
     "distinv/testing/reference/__init__.py",  # An order in which to read the modules.
 }
 

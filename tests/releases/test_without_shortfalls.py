@@ -7,9 +7,9 @@ from msgspec.structs import replace
 
 from distinv import InventoryStore
 from distinv.api import query_builders
+from distinv.inventory.compat.without_shortfalls import without_shortfalls
 from distinv.inventory.protocol.history import Kind, decode_effects
 from distinv.inventory.protocol.queries import decode_query_result, row_checksum
-from distinv.inventory.protocol.without_shortfalls import without_shortfalls
 
 
 def history_of(store, protocol):

@@ -156,7 +156,7 @@ def print_reservations(options: argparse.Namespace, reservations: Sequence[Reser
 
     Once any units have been shipped, the table also shows how many, and how many are still open.
     """
-    from distinv.api.till_claims import is_open_claim
+    from distinv.api.compat.till_claims import is_open_claim
 
     rows = []
     items = []

@@ -9,13 +9,13 @@ from attrs import evolve, frozen
 
 from distinv._util.messages import Message
 from distinv.errors import InvalidRequest
+from distinv.files.compat.unknown_origins import guess_would_read
 from distinv.files.export.exporting import is_shortfall_column
 from distinv.files.parsing.cells import Rows
 from distinv.files.questions import answer, asking
 from distinv.files.reading.columns import Columns, labels_of, positions_of
 from distinv.files.reading.opening import HEADING_ROWS, check_one_sheet, headings_in
 from distinv.files.reading.table import Table
-from distinv.files.rechecking.unknown_origins import guess_would_read
 from distinv.files.suggesting.columns import system_of
 from distinv.files.suggesting.heading_row import is_unsplit
 from distinv.files.suggesting.headings import GROUPS, matches

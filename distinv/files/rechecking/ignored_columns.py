@@ -12,12 +12,12 @@ from __future__ import annotations
 from attrs import evolve
 
 from distinv._util.messages import Message
+from distinv.files.compat.unknown_origins import is_likely_accident
 from distinv.files.doubts import UNUSED_COLUMN, is_acknowledged, stays_checked
 from distinv.files.export.exporting import is_shortfall_column
 from distinv.files.reading.columns import Columns, positions_of
 from distinv.files.reading.row_reader import RowReader
 from distinv.files.reading.table import Table
-from distinv.files.rechecking.unknown_origins import is_likely_accident
 from distinv.files.suggesting.columns import system_of
 from distinv.files.suggesting.evidence import Evidence, Findings
 from distinv.files.suggesting.systems import System

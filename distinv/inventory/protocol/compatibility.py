@@ -17,10 +17,10 @@ import msgspec
 from msgspec.structs import astuple, replace
 
 from distinv.errors import StorageError, VersionMismatch
+from distinv.inventory.compat.original_messages import with_original_message
 from distinv.inventory.protocol import history, outcomes, queries
 from distinv.inventory.protocol.commands import NO_METADATA, Metadata
 from distinv.inventory.protocol.history import DEFAULT_REASONS, KIND_NAMES, Effect, Kind
-from distinv.inventory.protocol.original_messages import with_original_message
 from distinv.inventory.protocol.outcomes import (
     CountRow,
     CountState,

@@ -6,10 +6,10 @@ from heapq import heapify, heappop, heappush
 
 import msgspec
 
+from distinv.inventory.compat.waiting_claims import WaitingClaims
 from distinv.inventory.database.contents import Database, RepeatedCommits
 from distinv.inventory.protocol.outcomes import ReservationRow, State
 from distinv.inventory.state.numbered import NumberedTable
-from distinv.inventory.state.waiting_claims import WaitingClaims
 
 _REPEATED_MAX = 200
 """Maximum number of reservations in `RepeatedCommits`, which every flush writes."""

@@ -7,7 +7,8 @@
 
 from __future__ import annotations
 
-from distinv.testing.reference import allowances, protocol_3
+from distinv.testing.reference import allowances
+from distinv.testing.reference.compat import protocol_3
 from distinv.testing.reference.corrections import book_correction, reverses_counts
 from distinv.testing.reference.counting import book, uncounted
 from distinv.testing.reference.declarations import Draw, Operation, command, is_movement_kind

@@ -11,7 +11,7 @@ import re
 from collections.abc import Sequence
 
 from distinv.model import MAIN, Line
-from distinv.testing.reference import protocol_3
+from distinv.testing.reference.compat import protocol_3
 from distinv.testing.reference.counting import (
     count_line,
     count_occurrence,

@@ -8,8 +8,8 @@ from typing import Literal, NamedTuple
 
 from starlette.responses import Response
 
+from distinv.api.compat.till_claims import is_claim
 from distinv.api.history.features import Feature
-from distinv.api.till_claims import is_claim
 from distinv.errors import DistinvError, InvalidRequest, ReservationClosed, UnknownReservation
 from distinv.model import MAIN, Cursor, Item, Level, Line, Page, Reservation, ReservationState
 from distinv.web.page import header, queued, till_claims

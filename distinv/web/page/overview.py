@@ -10,8 +10,8 @@ from typing import NamedTuple, get_args
 from attrs import evolve
 from starlette.responses import Response
 
+from distinv.api.compat.till_claims import is_open_claim
 from distinv.api.stock_copy import Order, Selection, StockCopy
-from distinv.api.till_claims import is_open_claim
 from distinv.errors import DistinvError
 from distinv.model import MAIN, Change, ChangeLine, Item, Reservation
 from distinv.web.page.booked_rows import SIDE_EFFECTS

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from starlette.responses import Response
 
-from distinv.api.till_claims import is_open_claim
+from distinv.api.compat.till_claims import is_open_claim
 from distinv.errors import DistinvError, ReservationClosed
 from distinv.model import Reservation
 from distinv.web.page.language import FormError

@@ -12,7 +12,6 @@ from typing import NamedTuple
 
 from distinv.inventory.apply.amounts import Amounts, added, amounts_of, lines_of
 from distinv.inventory.apply.late import MovementRecorder, late_time
-from distinv.inventory.apply.protocol_3_counts import withdraw_counts
 from distinv.inventory.apply.reversal_steps import (
     Deltas,
     check_stock,
@@ -26,6 +25,7 @@ from distinv.inventory.apply.reversal_steps import (
 )
 from distinv.inventory.apply.transaction import OperationRejected, Transaction, on_hand_shifts
 from distinv.inventory.apply.units import check_reversible
+from distinv.inventory.compat.protocol_3_counts import withdraw_counts
 from distinv.inventory.protocol.commands import Kind, NeverLate, ReverseLines
 from distinv.inventory.protocol.history import (
     LATE_KINDS,

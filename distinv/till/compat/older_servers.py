@@ -8,8 +8,8 @@ from __future__ import annotations
 from distinv.api import query_builders
 from distinv.config import SECOND
 from distinv.inventory.protocol.rules import GRACE_US
-from distinv.till import claims
 from distinv.till.clock import date
+from distinv.till.compat import claims
 from distinv.till.context import Context
 from distinv.till.records import Entry, Stamp, Wait
 from distinv.till.steps import Plan, Shelf

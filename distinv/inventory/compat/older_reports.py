@@ -28,6 +28,7 @@ from msgspec.structs import replace
 
 from distinv.entry import NO_BALLOT, Ballot, NodeId
 from distinv.errors import StoreDamaged, VersionMismatch
+from distinv.inventory.compat.without_shortfalls import may_be_new
 from distinv.inventory.ledger.ledger_table import HistoryPosition
 from distinv.inventory.protocol.history import Effect, Kind, decode_effects
 from distinv.inventory.protocol.outcomes import CountRow
@@ -44,7 +45,6 @@ from distinv.inventory.protocol.queries import (
     QueryResult,
 )
 from distinv.inventory.protocol.rules import GRACE_US, LIMITS
-from distinv.inventory.protocol.without_shortfalls import may_be_new
 from distinv.inventory.state.cells import LevelKey
 from distinv.inventory.state.tables import Tables
 
