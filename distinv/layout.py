@@ -13,7 +13,7 @@ from typing import Any, Literal, TypeAlias
 from attrs import asdict, evolve, field, fields_dict, frozen
 
 from distinv._util.compat.pickles import load_older_pickles
-from distinv._util.durable import Durability, replacement
+from distinv._util.durable import FileDurability, replacement
 from distinv._util.layout_limits import SIZE_MAX, check_limits, check_settings, check_text
 from distinv._util.messages import Message, text_of
 from distinv._util.paths import expand_home
@@ -200,7 +200,7 @@ class Layout(PlainData):
         """Write a TOML file, replacing any earlier one atomically. Raises StorageError."""
         target = Path(os.path.realpath(expand_home(os.fspath(path))))
         try:
-            with replacement(target, Durability.WHERE_POSSIBLE) as part:
+            with replacement(target, FileDurability.WHERE_POSSIBLE) as part:
                 part.write_text(self.to_toml(), "utf-8")
         except OSError as error:
             text = Message("cannot write {path!r}: {cause}", path=str(path), cause=error.strerror)

@@ -19,7 +19,7 @@ _UNSUPPORTED = (errno.ENOTSUP, errno.EOPNOTSUPP, errno.EINVAL, errno.ENOTTY)
 """The errors with which file systems such as SMB, WebDAV and FUSE reject `F_FULLFSYNC`."""
 
 
-class Durability(Enum):
+class FileDurability(Enum):
     """The state of a replaced file after a power failure."""
 
     FULL = auto()
@@ -31,13 +31,17 @@ class Durability(Enum):
 
 
 def replace_file(
-    new: Path, path: Path, durability: Durability = Durability.FULL, *, is_synced: bool = False
+    new: Path,
+    path: Path,
+    durability: FileDurability = FileDurability.FULL,
+    *,
+    is_synced: bool = False,
 ) -> None:
     """Rename `new` to `path`, so that readers see the old file or the whole new one.
 
     Pass `is_synced` if the content of `new` is already durable. Raises OSError.
     """
-    if durability is Durability.NONE:
+    if durability is FileDurability.NONE:
         platforms.replace(new, path)
         return
     if not is_synced:
@@ -49,13 +53,13 @@ def replace_file(
         if new.parent != path.parent:
             sync_path(new.parent)
     except OSError:
-        if durability is Durability.FULL:
+        if durability is FileDurability.FULL:
             raise
 
 
 @contextmanager
 def replacement(
-    path: Path, durability: Durability = Durability.FULL, *, name: str = ""
+    path: Path, durability: FileDurability = FileDurability.FULL, *, name: str = ""
 ) -> Iterator[Path]:
     """Yield a free path next to `path`, and pass it to `replace_file` unless the block raises.
 

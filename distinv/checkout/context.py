@@ -33,7 +33,7 @@ class Shop:
 
 
 @define
-class Context:
+class SettlementContext:
     """One attempt to settle an order."""
 
     shop: Shop

@@ -14,8 +14,8 @@ from distinv.api.caller_warnings import warn_caller
 from distinv.api.history.counts import latest_counts
 from distinv.api.history.reading import archived_to, is_archived
 from distinv.checkout.baskets import Basket, common, located, outstanding, skus_of, without
-from distinv.checkout.context import Context
-from distinv.checkout.order_ledger import Sale
+from distinv.checkout.context import SettlementContext
+from distinv.checkout.order_ledger import BookedSale
 from distinv.checkout.orders import Order
 from distinv.checkout.statements import Parcel, Statement, contents_of
 from distinv.checkout.supply import LevelKey, key_of
@@ -45,7 +45,7 @@ class _Gap:
         return self.length_us > 0 and self.start_us <= time_us <= self.end_us
 
 
-async def compare_with_books(context: Context, unbooked: Sequence[Parcel]) -> None:
+async def compare_with_books(context: SettlementContext, unbooked: Sequence[Parcel]) -> None:
     """Check a statement against the order as it was read."""
     rules = context.statement.rules
     new_skus = skus_of(contents_of(unbooked))
@@ -58,7 +58,7 @@ async def compare_with_books(context: Context, unbooked: Sequence[Parcel]) -> No
     await _check_archived_times(context, unbooked)
 
 
-def _check_excluded_locations(context: Context) -> None:
+def _check_excluded_locations(context: SettlementContext) -> None:
     order = context.order
     statement = context.statement
     if not statement.lines:
@@ -74,7 +74,7 @@ def _check_excluded_locations(context: Context) -> None:
         )
 
 
-def _check_extra_units(context: Context, new_skus: set[str]) -> None:
+def _check_extra_units(context: SettlementContext, new_skus: set[str]) -> None:
     statement = context.statement
     if not statement.lines:
         return
@@ -85,7 +85,7 @@ def _check_extra_units(context: Context, new_skus: set[str]) -> None:
         )
 
 
-def _check_unstated_units(context: Context) -> None:
+def _check_unstated_units(context: SettlementContext) -> None:
     if skus := _overlooked_skus(context.order, context.statement):
         context.warn(
             f"more of {_names(skus)} is booked as shipped than the shop states, and those units "
@@ -107,7 +107,7 @@ def _overlooked_skus(order: Order, statement: Statement) -> set[str]:
     return returned if statement.is_placed else set()
 
 
-async def _check_changed_times(context: Context, new_skus: set[str]) -> None:
+async def _check_changed_times(context: SettlementContext, new_skus: set[str]) -> None:
     """Warn if a parcel counts as booked, but has another time in a way that matters."""
     stated_times = _times_by_sku(context.statement.parcels)
     returns_us = context.order.ledger.last_returns_us()
@@ -136,7 +136,7 @@ async def _check_changed_times(context: Context, new_skus: set[str]) -> None:
     await _check_counts_within(context, gaps)
 
 
-async def _check_archived_times(context: Context, unbooked: Sequence[Parcel]) -> None:
+async def _check_archived_times(context: SettlementContext, unbooked: Sequence[Parcel]) -> None:
     """Warn if an archive hides which of two parcels is the new one, and a count lies between."""
     order = context.order
     if len(context.statement.parcels) < 2:
@@ -154,7 +154,7 @@ async def _check_archived_times(context: Context, unbooked: Sequence[Parcel]) ->
     await _check_counts_within(context, list(compress(gaps, are_hidden)))
 
 
-def _is_time_of_last_parcel(context: Context, new_skus: set[str]) -> bool:
+def _is_time_of_last_parcel(context: SettlementContext, new_skus: set[str]) -> bool:
     """Return whether a total is dated by its last parcel, which says nothing of earlier ones."""
     statement = context.statement
     if statement.lists_parcels or not statement.parcels:
@@ -177,7 +177,7 @@ def _times_by_sku(parcels: Iterable[Parcel]) -> dict[str, list[int]]:
     return times
 
 
-def _complete_sales(order: Order) -> dict[str, list[Sale]]:
+def _complete_sales(order: Order) -> dict[str, list[BookedSale]]:
     """Return the sales of each item whose shipped units are all in the ledger, oldest first."""
     sales = order.ledger.standing_sales()
     incomplete = skus_of(without(order.shipped, tuple(sale.line for sale in sales)))
@@ -188,7 +188,7 @@ def _complete_sales(order: Order) -> dict[str, list[Sale]]:
     return by_sku
 
 
-async def _check_counts_within(context: Context, gaps: list[_Gap]) -> None:
+async def _check_counts_within(context: SettlementContext, gaps: list[_Gap]) -> None:
     """Warn of a count between a parcel's stated and booked time, unless those are close."""
     gaps = [gap for gap in gaps if gap.length_us > GRACE_US]
     counts = await latest_counts(context.backend, [gap.level for gap in gaps]) or {}
@@ -207,7 +207,7 @@ async def _check_counts_within(context: Context, gaps: list[_Gap]) -> None:
 # --- parcels that are being booked ------------------------------------------------------------
 
 
-async def check_age_of_ledger(context: Context, parcel: Parcel) -> None:
+async def check_age_of_ledger(context: SettlementContext, parcel: Parcel) -> None:
     """Warn of an unknown parcel that the opening stock may reflect. Only the shop can tell."""
     page = await context.backend.query(query_builders.ledger(limit=1, read="linearizable"))
     if parcel.time_us is None or not page.items:
@@ -222,7 +222,7 @@ async def check_age_of_ledger(context: Context, parcel: Parcel) -> None:
         )
 
 
-def warn_of_guess(context: Context, unreserved: Basket) -> None:
+def warn_of_guess(context: SettlementContext, unreserved: Basket) -> None:
     skus = [line.sku for line in unreserved if not line.location]
     if skus and len(set(context.supply.locations)) > 1:
         context.warn(
@@ -232,7 +232,7 @@ def warn_of_guess(context: Context, unreserved: Basket) -> None:
         )
 
 
-async def check_booking(context: Context, parcel: Parcel, receipt: Receipt) -> None:
+async def check_booking(context: SettlementContext, parcel: Parcel, receipt: Receipt) -> None:
     """Warn of the effects of a parcel that was booked as a fact."""
     keys = {key_of(line) for line in parcel.lines}
     if short := [level.sku for level in receipt.short_levels if key_of(level) in keys]:

@@ -23,7 +23,7 @@ from distinv.model import LedgerEntry, Line, Reservation
 
 
 @frozen
-class Sale:
+class BookedSale:
     line: Line
     time_us: int
 
@@ -33,7 +33,7 @@ class OrderLedger:
     sales: Sequence[LedgerEntry] = ()
     reversals: Sequence[LedgerEntry] = ()
 
-    def standing_sales(self) -> list[Sale]:
+    def standing_sales(self) -> list[BookedSale]:
         """Return the sales, without the units that were undone."""
         undone = Counter[tuple[int | None, str, str]]()
         for entry in self.reversals:
@@ -44,7 +44,7 @@ class OrderLedger:
             undone_here = min(-entry.delta, undone[key])
             undone[key] -= undone_here  # A command can ship from several reservations.
             if units := -entry.delta - undone_here:
-                sales.append(Sale(Line(entry.sku, units, entry.location), _time_us(entry)))
+                sales.append(BookedSale(Line(entry.sku, units, entry.location), _time_us(entry)))
         return sales
 
     def last_returns_us(self) -> dict[str, int]:

@@ -13,7 +13,7 @@ from distinv.api.arguments import time_us_of
 from distinv.api.history.reading import is_archived
 from distinv.checkout import doubts
 from distinv.checkout.baskets import skus_of, summed, without
-from distinv.checkout.context import Context
+from distinv.checkout.context import SettlementContext
 from distinv.checkout.memo import Dispute
 from distinv.checkout.orders import Order
 from distinv.checkout.statements import Parcel, Rules, Statement, contents_of, without_skus
@@ -22,7 +22,7 @@ from distinv.inventory.protocol.rules import GRACE_US
 from distinv.model import Line, datetime_of
 
 
-def without_undone(context: Context, parcels: list[Parcel]) -> list[Parcel]:
+def without_undone(context: SettlementContext, parcels: list[Parcel]) -> list[Parcel]:
     """Refuse the items whose undone shipment the shop still states, or else end the dispute."""
     order = context.order
     undone = _undone_lines(order, context.statement.rules, parcels)
@@ -74,7 +74,7 @@ def _next_dispute(
     return replace(dispute, was_reserved=True)
 
 
-def check_locations_agree(context: Context) -> None:
+def check_locations_agree(context: SettlementContext) -> None:
     """Refuse units that look new only because they were booked at another location."""
     order = context.order
     stated = context.statement.shipped
@@ -93,7 +93,7 @@ def check_locations_agree(context: Context) -> None:
             context.refuse([line], error)
 
 
-async def without_earlier(context: Context, parcels: list[Parcel]) -> list[Parcel]:
+async def without_earlier(context: SettlementContext, parcels: list[Parcel]) -> list[Parcel]:
     """Count the parcels as shipped that the stock already reflects, and return the others."""
     earlier: list[Parcel] = []
     for parcel in parcels:
@@ -108,7 +108,9 @@ async def without_earlier(context: Context, parcels: list[Parcel]) -> list[Parce
     return new
 
 
-async def _check_oldest_new_parcel(context: Context, parcel: Parcel, *, is_first: bool) -> None:
+async def _check_oldest_new_parcel(
+    context: SettlementContext, parcel: Parcel, *, is_first: bool
+) -> None:
     """Reject or warn of a parcel that may have been booked before. Later ones are safer."""
     if _is_within_record(context, parcel):
         if is_first:
@@ -119,7 +121,7 @@ async def _check_oldest_new_parcel(context: Context, parcel: Parcel, *, is_first
     await doubts.check_age_of_ledger(context, parcel)
 
 
-def check_is_past(context: Context, parcel: Parcel) -> None:
+def check_is_past(context: SettlementContext, parcel: Parcel) -> None:
     """Reject a future time. Such a shipment would look new once its record is archived."""
     if parcel.time_us is not None and parcel.time_us > context.backend.clock_us() + GRACE_US:
         time = datetime_of(parcel.time_us).isoformat(timespec="seconds")
@@ -129,13 +131,13 @@ def check_is_past(context: Context, parcel: Parcel) -> None:
         )
 
 
-def _is_known(context: Context) -> bool:
+def _is_known(context: SettlementContext) -> bool:
     if context.statement.rules.parcels_are_facts:
         return context.order.version > 0  # A mere cart may belong to an archived order.
     return bool(context.order.reservations)
 
 
-def _is_within_record(context: Context, parcel: Parcel) -> bool:
+def _is_within_record(context: SettlementContext, parcel: Parcel) -> bool:
     """Return whether the order's reservations are old enough to show this parcel's booking."""
     if not _is_known(context):
         return False
@@ -143,7 +145,7 @@ def _is_within_record(context: Context, parcel: Parcel) -> bool:
     return parcel.time_us is None or parcel.time_us >= time_us_of(oldest.created_at)
 
 
-async def _is_in_stock(context: Context, parcel: Parcel) -> bool:
+async def _is_in_stock(context: SettlementContext, parcel: Parcel) -> bool:
     if parcel.time_us is None:
         return False
     since_us = context.shop.since_us
@@ -152,7 +154,7 @@ async def _is_in_stock(context: Context, parcel: Parcel) -> bool:
     return await is_archived(context.backend, parcel.time_us)
 
 
-async def _check_is_new(context: Context, parcel: Parcel) -> None:
+async def _check_is_new(context: SettlementContext, parcel: Parcel) -> None:
     """Reject the parcel of an unknown order, unless it cannot have been booked before."""
     problem = f"Cannot ship {context.order.reference}: it was never reserved, or has been archived."
     if context.statement.lines is None:  # The time of `ship` says nothing about earlier parcels.
@@ -173,7 +175,7 @@ async def _check_is_new(context: Context, parcel: Parcel) -> None:
         )
 
 
-async def _check_record_is_whole(context: Context, parcel: Parcel) -> None:
+async def _check_record_is_whole(context: SettlementContext, parcel: Parcel) -> None:
     """Reject an old parcel of an order of which only a released cart may be left."""
     order = context.order
     if parcel.time_us is None or order.open or order.memo.number or order.shipped:

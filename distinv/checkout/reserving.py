@@ -7,7 +7,7 @@ from attrs import frozen
 from distinv.api import calls
 from distinv.checkout import queues
 from distinv.checkout.baskets import Basket, common, located, unlocated, without
-from distinv.checkout.context import Context
+from distinv.checkout.context import SettlementContext
 from distinv.checkout.order_change import OrderChange
 from distinv.checkout.orders import Order
 from distinv.checkout.supply import Supply
@@ -29,7 +29,7 @@ class _Target:
         return self.is_committed and self.reservation.state != "waiting"
 
 
-async def reserve_the_rest(context: Context) -> None:
+async def reserve_the_rest(context: SettlementContext) -> None:
     """Make the open units equal to the units of the statement that have not left."""
     statement = context.statement
     wanted = _wanted_units(context)
@@ -51,13 +51,13 @@ async def reserve_the_rest(context: Context) -> None:
         await context.writer.renew_versions()  # Invariant 2.
 
 
-async def adding(context: Context, lines: Basket) -> OrderChange:
+async def adding(context: SettlementContext, lines: Basket) -> OrderChange:
     """Return the change that reserves more units, without regard to the safety stock."""
     targets = [_unchanged(reservation) for reservation in context.order.open]
     return await _change_to(context, targets, lines, safety_stock=0)
 
 
-def _wanted_units(context: Context) -> Basket:
+def _wanted_units(context: SettlementContext) -> Basket:
     unshipped = context.order.unshipped(context.statement.lines or ())
     wanted = [line for line in unshipped if line.sku not in context.refused_skus]
     untouched = [line for line in context.order.open_lines if line.sku in context.refused_skus]
@@ -68,7 +68,9 @@ def _unchanged(reservation: Reservation) -> _Target:
     return _Target(reservation, reservation.lines, is_committed=reservation.state == "committed")
 
 
-async def _target_of(context: Context, reservation: Reservation, wanted: Basket) -> _Target:
+async def _target_of(
+    context: SettlementContext, reservation: Reservation, wanted: Basket
+) -> _Target:
     """Decide which of the wanted units a reservation supplies, and whether it is committed."""
     lines = common(reservation.lines, wanted)
     if reservation.state != "waiting" or not lines:
@@ -84,7 +86,7 @@ async def _target_of(context: Context, reservation: Reservation, wanted: Basket)
 
 
 async def _change_to(
-    context: Context, targets: list[_Target], missing: Basket, safety_stock: int
+    context: SettlementContext, targets: list[_Target], missing: Basket, safety_stock: int
 ) -> OrderChange:
     """Return the change that gives each reservation its target, and adds the missing units."""
     growing = next((target for target in targets if target.can_grow), None)  # Invariant 4.
@@ -122,7 +124,7 @@ async def _locate(supply: Supply, lines: Basket, safety_stock: int) -> Basket:
 
 
 async def _preorder(
-    context: Context, targets: list[_Target], missing: Basket, safety_stock: int
+    context: SettlementContext, targets: list[_Target], missing: Basket, safety_stock: int
 ) -> None:
     """Reserve the available part of the missing units, and backorder the others."""
 
@@ -141,7 +143,7 @@ async def _preorder(
         await send(available=())  # Another sale came first, so wait for all of them.
 
 
-async def _take_goods_at_other_locations(context: Context, wanted: Basket) -> None:
+async def _take_goods_at_other_locations(context: SettlementContext, wanted: Basket) -> None:
     supply = context.supply
     if len(supply.locations) < 2 or context.writer.is_dry_run:
         return
@@ -163,7 +165,9 @@ def movable_backorders(order: Order, wanted: Basket) -> list[tuple[Reservation, 
     return backorders
 
 
-async def reserve_elsewhere(context: Context, backorder: Reservation, lacking: Basket) -> None:
+async def reserve_elsewhere(
+    context: SettlementContext, backorder: Reservation, lacking: Basket
+) -> None:
     """Replace a backorder's lacking units with those that are available at other locations."""
     found = await context.supply.available(unlocated(lacking))
     if not found:

@@ -38,7 +38,7 @@ from distinv.api.backend import Backend
 from distinv.api.history.reading import read_command
 from distinv.checkout import doubts, repeats, reserving, shipping
 from distinv.checkout.baskets import includes, is_matched_by, unlocated
-from distinv.checkout.context import Context, Shop
+from distinv.checkout.context import SettlementContext, Shop
 from distinv.checkout.order_change import OrderChange
 from distinv.checkout.order_writer import OrderWriter, Overtaken
 from distinv.checkout.orders import Order, read_order
@@ -63,7 +63,7 @@ class Settlement:
     ) -> None:
         self._statement = statement
         self._writer = OrderWriter(shop.backend, Order(reference), is_dry_run=is_dry_run)
-        self._context = Context(shop, statement, self._writer)
+        self._context = SettlementContext(shop, statement, self._writer)
         self._has_shipped = False
         self._is_in_grace = False
 
@@ -174,7 +174,7 @@ class Settlement:
                 )
             order = order.leaving_spare_carts(statement.all_units)
         self._writer.order = order
-        self._context = Context(shop, statement, self._writer, self._context.warnings)
+        self._context = SettlementContext(shop, statement, self._writer, self._context.warnings)
 
     async def _corrects_recent_basket(self) -> bool:
         from_us = self._statement.grace_from_us

@@ -28,7 +28,7 @@ from distinv.checkout.baskets import (
     unlocated,
     without,
 )
-from distinv.checkout.context import Context
+from distinv.checkout.context import SettlementContext
 from distinv.checkout.order_change import OrderChange
 from distinv.checkout.statements import Parcel, Statement, contents_of, without_skus
 from distinv.checkout.supply import key_of
@@ -42,14 +42,16 @@ from distinv.errors import (
 from distinv.inventory.protocol.rejections import Reason, error_of
 
 
-async def book_parcels(context: Context, parcels: Sequence[Parcel]) -> None:
+async def book_parcels(context: SettlementContext, parcels: Sequence[Parcel]) -> None:
     if context.statement.rules.parcels_are_facts:
         parcels = await _without_unknown_items(context, parcels)
     for parcel in parcels:
         await _book_acceptable_lines(context, parcel)
 
 
-async def _without_unknown_items(context: Context, parcels: Sequence[Parcel]) -> list[Parcel]:
+async def _without_unknown_items(
+    context: SettlementContext, parcels: Sequence[Parcel]
+) -> list[Parcel]:
     """Refuse the lines of unknown items in advance, so that their parcels need not be split."""
     lines = contents_of(parcels)
     skus = sorted(skus_of(lines) - skus_of(context.order.open_lines))
@@ -64,7 +66,7 @@ async def _without_unknown_items(context: Context, parcels: Sequence[Parcel]) ->
     return without_skus(parcels, unknown)
 
 
-async def _book_acceptable_lines(context: Context, parcel: Parcel) -> None:
+async def _book_acceptable_lines(context: SettlementContext, parcel: Parcel) -> None:
     """Book a parcel. If a reported one is refused, halve it to find the lines at fault."""
     try:
         await _book(context, parcel)
@@ -77,7 +79,7 @@ async def _book_acceptable_lines(context: Context, parcel: Parcel) -> None:
             await _book_acceptable_lines(context, Parcel(half, parcel.time_us))
 
 
-async def _book(context: Context, parcel: Parcel) -> None:
+async def _book(context: SettlementContext, parcel: Parcel) -> None:
     repeats.check_is_past(context, parcel)
     parcel = origins.as_ordered(context.order, context.statement, parcel)
     if unreserved := without(parcel.lines, context.order.open_lines):
@@ -89,7 +91,7 @@ async def _book(context: Context, parcel: Parcel) -> None:
         await context.writer.send(_fulfillment(context, parcel, happened=False))
 
 
-async def _follow_preordered_goods(context: Context, parcel: Parcel) -> None:
+async def _follow_preordered_goods(context: SettlementContext, parcel: Parcel) -> None:
     """Move a parcel's waiting units if their goods have only arrived at another location."""
     if len(context.supply.locations) < 2:
         return
@@ -98,7 +100,7 @@ async def _follow_preordered_goods(context: Context, parcel: Parcel) -> None:
         await reserving.reserve_elsewhere(context, backorder, without(movable, present))
 
 
-async def _attach(context: Context, unreserved: Parcel) -> None:
+async def _attach(context: SettlementContext, unreserved: Parcel) -> None:
     """Add units that have left to the order's reservations, or else to a new backorder."""
     is_fact = context.statement.rules.parcels_are_facts
     parcel = await origins.at_counted_levels(context.supply, unreserved)
@@ -117,7 +119,7 @@ async def _attach(context: Context, unreserved: Parcel) -> None:
         await _attach_as_backorder(context, present + context.supply.at_first_location(short))
 
 
-async def _attach_as_backorder(context: Context, lines: Basket) -> None:
+async def _attach_as_backorder(context: SettlementContext, lines: Basket) -> None:
     backorder = calls.backorder(lines, reference=context.order.reference)
     if context.statement.rules.parcels_are_facts:
         # In this form, a backorder accepts discontinued items and unsellable locations.
@@ -133,7 +135,7 @@ async def _attach_as_backorder(context: Context, lines: Basket) -> None:
     await context.writer.send(change)
 
 
-async def _fulfill_as_fact(context: Context, parcel: Parcel) -> None:
+async def _fulfill_as_fact(context: SettlementContext, parcel: Parcel) -> None:
     change = _fulfillment(context, parcel, happened=True)
     try:
         receipt = await context.writer.send(change)
@@ -147,7 +149,7 @@ async def _fulfill_as_fact(context: Context, parcel: Parcel) -> None:
         await doubts.check_booking(context, Parcel(change.shipped, parcel.time_us), receipt)
 
 
-async def _stay_open_without_memos(context: Context) -> None:
+async def _stay_open_without_memos(context: SettlementContext) -> None:
     """Reserve the rest first on servers before release 0.7, which cannot reopen an order."""
     missing = context.order.missing(context.statement.lines or ())
     has_memos = all_support(context.backend, Feature.REVERSALS_QUERY)  # Both came with 0.7.
@@ -156,7 +158,7 @@ async def _stay_open_without_memos(context: Context) -> None:
             await context.writer.send(await reserving.adding(context, missing))
 
 
-def _fulfillment(context: Context, parcel: Parcel, *, happened: bool) -> OrderChange:
+def _fulfillment(context: SettlementContext, parcel: Parcel, *, happened: bool) -> OrderChange:
     """Return the change that ships a parcel whose units all have a reservation."""
     order = context.order
     change = OrderChange(order, happened=happened)

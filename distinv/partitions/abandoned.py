@@ -16,7 +16,12 @@ from distinv.client.driver import LOGGER
 from distinv.client.window import run_in_window
 from distinv.config import SECOND
 from distinv.errors import DistinvError, OutcomeUnknown, PermissionDenied, Unavailable
-from distinv.partitions.finishing import Attempt, attempt_of, finish_reachable, open_reservations
+from distinv.partitions.finishing import (
+    OrderAttempt,
+    attempt_of,
+    finish_reachable,
+    open_reservations,
+)
 from distinv.partitions.layout import LayoutVerifier
 from distinv.partitions.ordering import TTL_US
 from distinv.partitions.requests import Requests, try_each
@@ -32,9 +37,9 @@ class AbandonedOrders:
         """
         self._new_requests = new_requests
         self._layout = layout
-        self._seen: set[Attempt] = set()
+        self._seen: set[OrderAttempt] = set()
         """Attempts that were open at the last scan."""
-        self._reported: set[Attempt] = set()
+        self._reported: set[OrderAttempt] = set()
         """Attempts whose error has already been logged."""
         self._newest: dict[int, int] = {}
         """Highest reservation id that a scan has found, by partition."""
@@ -60,13 +65,13 @@ class AbandonedOrders:
         self._seen = attempts
         self._reported &= attempts
 
-    async def _open_attempts(self, number: int) -> list[Attempt]:
+    async def _open_attempts(self, number: int) -> list[OrderAttempt]:
         """Return the open order attempts in a partition. Ordinary reservations are ignored."""
         requests = self._new_requests()
         await self._layout.check(requests, [number])
         rows = await open_reservations(requests, number, self._skip.get(number))
         count = len(requests.numbers)
-        attempts: dict[int, Attempt] = {}
+        attempts: dict[int, OrderAttempt] = {}
         for row in rows:
             if attempt := attempt_of(row.reference, row.id, count):
                 attempts[row.id] = attempt
@@ -77,7 +82,7 @@ class AbandonedOrders:
         self._newest[number] = max([newest, *[row.id for row in rows]])
         return [*attempts.values()]
 
-    async def _finish(self, attempt: Attempt, down: frozenset[int]) -> None:
+    async def _finish(self, attempt: OrderAttempt, down: frozenset[int]) -> None:
         """Finish an attempt in the partitions that are not `down`, and log the result."""
         if attempt.numbers[0] in down:
             return  # Only the partition of the primary reservation can decide the order.

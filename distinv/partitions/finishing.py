@@ -70,7 +70,7 @@ class FinishReport(PlainData):
 
 
 @frozen
-class Attempt:
+class OrderAttempt:
     order: str
     """The reference of the primary reservation, `distinv:order:ID:MASK`. MASK is a bit mask of the
     partitions, in hex.
@@ -90,12 +90,12 @@ class Attempt:
 
 
 def order_reference(order_id: str, numbers: tuple[int, ...]) -> str:
-    """Return the reference of an order's primary reservation. See `Attempt.order`."""
+    """Return the reference of an order's primary reservation. See `OrderAttempt.order`."""
     mask = sum(1 << (number - 1) for number in numbers)
     return f"{ORDER}{order_id}:{mask:x}"
 
 
-def attempt_of(reference: str | None, reservation: int, count: int) -> Attempt | None:
+def attempt_of(reference: str | None, reservation: int, count: int) -> OrderAttempt | None:
     """Return the attempt that a reservation belongs to, or None.
 
     `count` is the number of partitions.
@@ -109,10 +109,10 @@ def attempt_of(reference: str | None, reservation: int, count: int) -> Attempt |
     numbers = tuple(bit + 1 for bit in range(count) if mask & (1 << bit))
     # A secondary's reference names the primary. Otherwise, this reservation is the primary.
     primary = int(found["primary"] or reservation)
-    return Attempt(found["order"], numbers, primary)
+    return OrderAttempt(found["order"], numbers, primary)
 
 
-def attempt_sold_by(accepted: Accepted, count: int) -> Attempt | None:
+def attempt_sold_by(accepted: Accepted, count: int) -> OrderAttempt | None:
     """Return the order attempt that a fulfill command completed, or None. `accepted` is the outcome
     of that command.
     """
@@ -120,7 +120,7 @@ def attempt_sold_by(accepted: Accepted, count: int) -> Attempt | None:
     return attempt_of(rows[0].reference, rows[0].id, count) if rows else None
 
 
-async def finish(requests: Requests, attempt: Attempt) -> Accepted | None:
+async def finish(requests: Requests, attempt: OrderAttempt) -> Accepted | None:
     """Finish an order attempt.
 
     If the order was sold, complete it and return its outcome. Otherwise, abort it and return None.
@@ -128,7 +128,7 @@ async def finish(requests: Requests, attempt: Attempt) -> Accepted | None:
     return await apply_decision(requests, attempt, await decide(requests, attempt))
 
 
-async def decide(requests: Requests, attempt: Attempt) -> int | None:
+async def decide(requests: Requests, attempt: OrderAttempt) -> int | None:
     """Release the primary reservation if it is still open.
 
     Return the seq at which it was fulfilled, or None if it was not fulfilled.
@@ -150,7 +150,7 @@ async def decide(requests: Requests, attempt: Attempt) -> int | None:
 
 
 async def apply_decision(
-    requests: Requests, attempt: Attempt, sold_at: int | None
+    requests: Requests, attempt: OrderAttempt, sold_at: int | None
 ) -> Accepted | None:
     """Fulfill or release the secondary reservations according to the result of `decide`."""
     first, *others = attempt.numbers
@@ -163,7 +163,7 @@ async def apply_decision(
     return sale(replayed_outcome(decision), outcomes)
 
 
-async def _release_secondaries(requests: Requests, attempt: Attempt, number: int) -> None:
+async def _release_secondaries(requests: Requests, attempt: OrderAttempt, number: int) -> None:
     """Release the open reservations that an aborted attempt has in one partition."""
     for secondary in await find(requests, number, reference=attempt.reference):
         if secondary.state in OPEN:
@@ -171,7 +171,7 @@ async def _release_secondaries(requests: Requests, attempt: Attempt, number: int
 
 
 async def _complete_secondary(
-    requests: Requests, attempt: Attempt, decision: Record, number: int
+    requests: Requests, attempt: OrderAttempt, decision: Record, number: int
 ) -> Accepted:
     """Make sure that a sold order is fulfilled in one partition, and return its outcome there.
 
@@ -222,7 +222,7 @@ async def _may_be_surplus(
 
 async def fulfill(
     requests: Requests,
-    attempt: Attempt,
+    attempt: OrderAttempt,
     number: int,
     secondary: int,
     about: Metadata,
@@ -268,7 +268,7 @@ async def finish_all(
     attempts = [attempt_of(row.reference, row.id, count) for rows in found.values() for row in rows]
     sold: list[bool] = []
 
-    async def finish_one(attempt: Attempt) -> None:
+    async def finish_one(attempt: OrderAttempt) -> None:
         first = attempt.numbers[0]
         if first in down:
             return
@@ -284,14 +284,14 @@ async def finish_all(
     return FinishReport(sold=sold.count(True), released=sold.count(False))
 
 
-async def finish_reachable(requests: Requests, attempt: Attempt, down: frozenset[int]) -> bool:
+async def finish_reachable(requests: Requests, attempt: OrderAttempt, down: frozenset[int]) -> bool:
     """Finish an order attempt in all partitions that are reachable, and return whether the order
     was sold.
 
     The partition that holds the primary reservation must be reachable.
     """
     up = tuple(number for number in attempt.numbers if number not in down)
-    return await finish(requests, Attempt(attempt.order, up, attempt.primary)) is not None
+    return await finish(requests, OrderAttempt(attempt.order, up, attempt.primary)) is not None
 
 
 async def open_reservations(
@@ -323,7 +323,7 @@ async def _record(requests: Requests, number: int, seq: int) -> Record:
     return Record(row.seq, row.time_us, row.actor, effects_of(row))
 
 
-def lost_reservation(attempt: Attempt, number: int) -> StorageError:
+def lost_reservation(attempt: OrderAttempt, number: int) -> StorageError:
     return StorageError(
         f"partition {number} no longer has its reservation for {attempt.reference}. Either the "
         "partition was restored from a backup, or the reservation was archived or released "

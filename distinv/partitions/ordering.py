@@ -46,7 +46,7 @@ from distinv.inventory.protocol.hashes import payload_hash
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.model import Reservation
 from distinv.partitions import finishing
-from distinv.partitions.finishing import Attempt
+from distinv.partitions.finishing import OrderAttempt
 from distinv.partitions.precheck import precheck
 from distinv.partitions.requests import Requests, gather, raise_first, try_each
 from distinv.partitions.results import combine_errors, key_reused
@@ -114,7 +114,7 @@ class Order:
             raise
         raise Unavailable(f"the order was aborted {ATTEMPTS} times, and nothing was sold")
 
-    async def _sold_before(self) -> Attempt | None:
+    async def _sold_before(self) -> OrderAttempt | None:
         """Return the attempt that already completed the sale with this idempotency key, or None.
 
         Raises IdempotencyKeyReused if the key was used for a different command in one of the
@@ -131,7 +131,7 @@ class Order:
         raise_first(errors)
         return None
 
-    async def _open(self) -> Attempt:
+    async def _open(self) -> OrderAttempt:
         """Create the order's primary reservation. If an earlier call with the same key already
         created it, reuse it.
         """
@@ -156,7 +156,7 @@ class Order:
             raise
         return self._attempt(primary)
 
-    async def _run(self, attempt: Attempt) -> Accepted | None:
+    async def _run(self, attempt: OrderAttempt) -> Accepted | None:
         """Try once to sell the order. Return None if the attempt was aborted and should be
         retried.
         """
@@ -185,7 +185,7 @@ class Order:
         except DistinvError:
             return await self._complete_late(attempt, replayed=decision.replayed)
 
-    async def _complete_late(self, attempt: Attempt, *, replayed: bool) -> Accepted:
+    async def _complete_late(self, attempt: OrderAttempt, *, replayed: bool) -> Accepted:
         """Try once more to complete a sold order, with a new deadline in case the first try timed
         out.
         """
@@ -206,14 +206,14 @@ class Order:
             if primaries:
                 await finishing.finish(requests, self._attempt(primaries[-1]))
 
-    async def _prepare(self, attempt: Attempt, number: int) -> int:
+    async def _prepare(self, attempt: OrderAttempt, number: int) -> int:
         """Make and commit a secondary reservation, and return its id."""
         held = await self._reserve(number, attempt.reference, "reserve")
         key = self._step_key(attempt.reference, "commit")
         await self._requests.send(number, Commit(held.id), key=key)
         return held.id
 
-    async def _recover(self, attempt: Attempt, error: DistinvError) -> Accepted | None:
+    async def _recover(self, attempt: OrderAttempt, error: DistinvError) -> Accepted | None:
         """End an order attempt after one of its steps has failed. The order may turn out to be sold
         despite the failure.
 
@@ -259,14 +259,14 @@ class Order:
         """Return the primary reservation of each attempt at this order, oldest first."""
         return await finishing.find(requests, self._numbers[0], reference=self._reference)
 
-    def _attempt(self, primary: Reservation) -> Attempt:
-        return Attempt(self._reference, self._numbers, primary.id)
+    def _attempt(self, primary: Reservation) -> OrderAttempt:
+        return OrderAttempt(self._reference, self._numbers, primary.id)
 
     def _step_key(self, reference: str, step: str) -> str | None:
         return None if self._key is None else f"{reference}:{step}"
 
     @contextmanager
-    def _after_sale(self, attempt: Attempt) -> Iterator[None]:
+    def _after_sale(self, attempt: OrderAttempt) -> Iterator[None]:
         """Convert errors that occur after the sale to OutcomeUnknown.
 
         Any other type of error would wrongly tell the caller that nothing was sold.
@@ -277,7 +277,7 @@ class Order:
             text = f"the order is sold, but not every partition has confirmed it ({error.code})"
             raise self._unknown(attempt, text) from error
 
-    def _unknown(self, attempt: Attempt, text: str) -> OutcomeUnknown:
+    def _unknown(self, attempt: OrderAttempt, text: str) -> OutcomeUnknown:
         if self._key is None:
             advice: str = FINISH_ADVICE
         else:  # Given an explicit key, `resolve` finds only sold attempts.

@@ -9,7 +9,7 @@ from distinv.sharedlog.records import Envelope, Sender
 from distinv.transport.api import Address
 
 
-class Member(NamedTuple):
+class RelayMember(NamedTuple):
     sender: Sender
     read_index: int
     """Index that the server had read up to when it wrote its latest record."""
@@ -31,7 +31,7 @@ class Members:
         self._members_max = max(1, limits.servers_max - 1)
         self._skew_us = timing.max_clock_skew_us
         self.own_addresses: tuple[Address, ...] = ()
-        self._members: dict[int, Member] = {}
+        self._members: dict[int, RelayMember] = {}
         """Members by node id, with the most recently seen last."""
 
     def observe(self, envelope: Envelope, time_us: int, now: int) -> bool:
@@ -43,15 +43,15 @@ class Members:
             return before is not None
         if len(members) >= self._members_max:
             del members[next(iter(members))]  # This peer has been silent the longest.
-        members[sender.node] = Member(
+        members[sender.node] = RelayMember(
             sender, envelope.read_index, time_us, envelope.latest_us - now
         )
         return before is None or before.sender != sender or not self.is_alive(before, time_us)
 
-    def is_alive(self, member: Member, time_us: int) -> bool:
+    def is_alive(self, member: RelayMember, time_us: int) -> bool:
         return time_us - member.seen_us < self.silence_us
 
-    def known(self, time_us: int) -> list[Member]:
+    def known(self, time_us: int) -> list[RelayMember]:
         """Return the peers that are alive or were alive recently.
 
         Omit peers whose addresses have been taken over by another server.

@@ -25,7 +25,7 @@ def chunk_name(head: SnapshotHead, offset: int | str) -> str:
     return f"snapshot-{cluster:016x}-{index:020}-{head.digest.hex()}-{offset}"
 
 
-class Upload:
+class SnapshotUpload:
     """The upload of one snapshot. Any call that raised LogUnavailable can be retried."""
 
     def __init__(

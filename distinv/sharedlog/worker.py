@@ -232,7 +232,7 @@ class LogWorker:
         check_store()
         try:
             with closing(await self._host.copy_store()) as snapshot:
-                upload = snapshots.Upload(self._log, snapshot.head, snapshot.read, size)
+                upload = snapshots.SnapshotUpload(self._log, snapshot.head, snapshot.read, size)
                 while not upload.is_complete:
                     await self._retry(upload.put_chunk)
                     await self._host.sleep(self._timing.snapshot_pace_us)
@@ -262,7 +262,9 @@ class LogWorker:
         if self._relay.members.alive(self._relay.time_us):
             await self._host.sleep(min(_DISPUTE_INTERVALS * timing.compare_us, timing.compact_us))
 
-    async def _publish(self, upload: snapshots.Upload, check_store: Callable[[], None]) -> LogEvent:
+    async def _publish(
+        self, upload: snapshots.SnapshotUpload, check_store: Callable[[], None]
+    ) -> LogEvent:
         """Publish a snapshot and trim the log, unless the service or the store has failed since."""
         log, head = self._log, upload.head
         number = head.position.index - head.voters_index

@@ -33,7 +33,7 @@ class InconsistentRecordError(ValueError):
 
 
 @define
-class Locations:
+class DiskLocations:
     """Disk locations of consecutive entries: segment, file offset and size in bytes."""
 
     _locations: array[int] = field(factory=lambda: array("Q"))
@@ -60,13 +60,13 @@ class Locations:
         del self._sizes[:count]
         del self._hashes[:count]
 
-    def part(self, start: int, stop: int) -> Locations:
+    def part(self, start: int, stop: int) -> DiskLocations:
         """Return a copy of the slice `start:stop`."""
-        return Locations(
+        return DiskLocations(
             self._locations[start:stop], self._sizes[start:stop], self._hashes[start:stop]
         )
 
-    def copy(self) -> Locations:
+    def copy(self) -> DiskLocations:
         return self.part(0, len(self))
 
     def within(self, start: int, stop: int, max_bytes: int) -> int:
@@ -198,7 +198,7 @@ class JournalState:
     node: int | None = None
     cluster_name: str | None = None
     birth: BootstrapRecord = NO_BOOTSTRAP
-    locations: Locations = field(factory=Locations)
+    locations: DiskLocations = field(factory=DiskLocations)
     """Locations of the entries, starting with entry `origin.index + 1`."""
     starts: list[tuple[int, int]] = field(factory=list)
     """The segments at which recovery could start, oldest first. Older segments can be deleted.
@@ -292,7 +292,7 @@ class JournalState:
         self.base = record
         forgotten = record.position.index - self.origin.index
         if self.last == record.position:
-            self.locations = Locations()
+            self.locations = DiskLocations()
         elif forgotten > 0:
             self.locations.drop(forgotten)
         if forgotten >= 0:

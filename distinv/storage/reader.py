@@ -23,7 +23,7 @@ from distinv.storage.format import (
     extract,
     sectors_spanned,
 )
-from distinv.storage.index import Locations
+from distinv.storage.index import DiskLocations
 from distinv.storage.segments import segment_path
 
 _GAP_BYTES = 64 << 10
@@ -33,7 +33,9 @@ Reading this many extra bytes costs about as much as another system call and a s
 """
 
 
-def read_entries(files: Files, directory: Path, first: int, locations: Locations) -> list[Entry]:
+def read_entries(
+    files: Files, directory: Path, first: int, locations: DiskLocations
+) -> list[Entry]:
     """Read the entries at the given locations. The first one has index `first`.
 
     Raises CorruptLog if an entry is corrupt, and StorageError if it cannot be read.
@@ -47,7 +49,7 @@ def read_entries(files: Files, directory: Path, first: int, locations: Locations
     return entries
 
 
-def _end_of_run(locations: Locations, start: int) -> int:
+def _end_of_run(locations: DiskLocations, start: int) -> int:
     """Return the end of a run of nearby entries, which can be fetched with one read.
 
     The run is `locations[start:end]`.
@@ -61,7 +63,7 @@ def _end_of_run(locations: Locations, start: int) -> int:
     return at
 
 
-def _read_run(files: Files, directory: Path, first: int, locations: Locations) -> list[Entry]:
+def _read_run(files: Files, directory: Path, first: int, locations: DiskLocations) -> list[Entry]:
     path = segment_path(directory, locations.segment(0))
     final = len(locations) - 1
     start, _ = sectors_spanned(locations.file_offset(0), locations.size_bytes(0))
@@ -97,7 +99,7 @@ class StoredEntries(Sequence[Entry]):
     _files: Files
     _directory: Path
     _first: int
-    _locations: Locations
+    _locations: DiskLocations
     _step_bytes: int
 
     def __len__(self) -> int:

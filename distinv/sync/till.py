@@ -22,7 +22,7 @@ from distinv.till.register import (
     TURN_S,
     ReceiptNumber,
     Register,
-    Settings,
+    TillSettings,
     UnbookedReceipt,
 )
 
@@ -50,7 +50,7 @@ class Till:
                 "distinv.sync.Till needs a blocking client or a store. "
                 "For an asynchronous client, use distinv.Till."
             )
-        settings = Settings.checked(backend_of(inventory), name, journal, location, clock)
+        settings = TillSettings.checked(backend_of(inventory), name, journal, location, clock)
         background = checked_flag("background", background)
         self._inventory = inventory  # A client closes when it is no longer referenced.
         self._register = Register(settings)

@@ -24,7 +24,7 @@ import os
 from pathlib import Path
 from typing import Any
 
-from distinv._util.durable import Durability, replacement
+from distinv._util.durable import FileDurability, replacement
 from distinv._util.hosts import format_address
 from distinv._util.settings import checked_path
 from distinv.config import FaultSettings
@@ -110,7 +110,7 @@ class FaultControl:
         text = json.dumps(settings)
         parse_steering(text, FaultSettings())
         # Replace the file atomically, so that the transport never reads a partial write.
-        with replacement(self.path, Durability.NONE) as new:
+        with replacement(self.path, FileDurability.NONE) as new:
             new.write_text(text, "utf-8")
         self._settings = settings
 

@@ -24,7 +24,7 @@ from distinv.till.register import (
     TURN_S,
     ReceiptNumber,
     Register,
-    Settings,
+    TillSettings,
     UnbookedReceipt,
 )
 
@@ -66,7 +66,7 @@ class Till(Lifecycle):
                 "distinv.Till needs an asynchronous client. "
                 "For a blocking client or a store, use distinv.sync.Till."
             )
-        self._settings = Settings.checked(backend_of(inventory), name, journal, location, clock)
+        self._settings = TillSettings.checked(backend_of(inventory), name, journal, location, clock)
         self._background = checked_flag("background", background)
         self._register: Register | None = None
         self._failure: Exception | None = None

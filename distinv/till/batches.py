@@ -8,14 +8,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from distinv.till.context import Context
-from distinv.till.records import Entry
+from distinv.till.context import TillContext
+from distinv.till.records import JournalEntry
 
 _LINES_MAX = 2_000
 """Keeps a window of very long receipts from timing out on a slow line."""
 
 
-def batches(context: Context, page: list[Entry]) -> Iterator[list[Entry]]:
+def batches(context: TillContext, page: list[JournalEntry]) -> Iterator[list[JournalEntry]]:
     for group in _groups(context, page):
         originals = {entry.sale.original for entry in group}
         returned = []
@@ -28,9 +28,9 @@ def batches(context: Context, page: list[Entry]) -> Iterator[list[Entry]]:
         yield from filter(None, (returned, others))
 
 
-def _groups(context: Context, page: list[Entry]) -> Iterator[list[Entry]]:
+def _groups(context: TillContext, page: list[JournalEntry]) -> Iterator[list[JournalEntry]]:
     is_one_by_one = len(page) == 1 or context.is_overloaded or not context.has_shortfalls
-    group: list[Entry] = []
+    group: list[JournalEntry] = []
     room = _LINES_MAX
     for entry in page:
         size = len(entry.sale.lines)
@@ -45,7 +45,7 @@ def _groups(context: Context, page: list[Entry]) -> Iterator[list[Entry]]:
     yield group
 
 
-def _depends_on_stock(entry: Entry) -> bool:
+def _depends_on_stock(entry: JournalEntry) -> bool:
     """Return whether the commands of other receipts could outdate a receipt's plan."""
     wait = entry.progress.wait
     waits_on_older_servers = wait is not None and wait.waits_for in ("stock", "time")

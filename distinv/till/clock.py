@@ -17,7 +17,7 @@ from distinv.errors import ConfigError
 from distinv.inventory.protocol.outcomes import decode_outcome
 from distinv.inventory.protocol.rules import GRACE_US
 from distinv.store.clock import system_clock_us
-from distinv.till.records import Entry, Period, Stamp
+from distinv.till.records import JournalEntry, Stamp, TimeBounds
 
 _TOLERANCE_US = 2 * SECOND
 _JITTER_US = SECOND // 10
@@ -130,7 +130,7 @@ class TillClock:
 
 class Dating(NamedTuple):
     time_us: int
-    period: Period | None = None
+    period: TimeBounds | None = None
     """The times that are possible, if the clock is known to have been wrong."""
 
 
@@ -145,7 +145,7 @@ def _step_us(before_us: int | None, after_us: int | None) -> int | None:
     return after_us - before_us if abs(after_us - before_us) > _JITTER_US else 0
 
 
-def date(entry: Entry, now: Stamp) -> Dating:
+def date(entry: JournalEntry, now: Stamp) -> Dating:
     """Return the servers' time of a receipt."""
     if entry.progress.time_us is not None:
         return Dating(entry.progress.time_us, entry.progress.period)
@@ -157,12 +157,12 @@ def date(entry: Entry, now: Stamp) -> Dating:
         return Dating(stated_us)
     latest_us = recorded.time_us if recorded.period is None else recorded.period.latest_us
     if stated_us > latest_us + GRACE_US:  # No sale happens after it is entered.
-        return Dating(latest_us, Period(0, latest_us))
+        return Dating(latest_us, TimeBounds(0, latest_us))
     return Dating(min(stated_us, latest_us))
 
 
 def _date_stamp(stamp: Stamp, now: Stamp) -> Dating:
-    outage = Period(min(stamp.contact_us, now.time_us), now.time_us)
+    outage = TimeBounds(min(stamp.contact_us, now.time_us), now.time_us)
 
     def is_possible(time_us: int) -> bool:
         return abs(outage.nearest(time_us) - time_us) <= _TOLERANCE_US
@@ -181,7 +181,7 @@ def _date_stamp(stamp: Stamp, now: Stamp) -> Dating:
         by_wall_clock = filter(is_possible, [by_old_offset_us, by_new_offset_us - step_us])
         earliest_us = outage.nearest(min(by_wall_clock, default=time_us))
         if earliest_us < time_us - _TOLERANCE_US:
-            return Dating(time_us, Period(earliest_us, time_us))
+            return Dating(time_us, TimeBounds(earliest_us, time_us))
         return Dating(time_us)
     if abs(by_new_offset_us - by_old_offset_us) <= _TOLERANCE_US:
         return Dating(time_us)
@@ -190,4 +190,4 @@ def _date_stamp(stamp: Stamp, now: Stamp) -> Dating:
         if was_wrong_at_start or not stamp.contact_us:
             return Dating(time_us)
     # The clock's error has changed, either before or after the receipt.
-    return Dating(time_us, Period(*sorted([time_us, outage.nearest(by_old_offset_us)])))
+    return Dating(time_us, TimeBounds(*sorted([time_us, outage.nearest(by_old_offset_us)])))

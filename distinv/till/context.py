@@ -23,7 +23,7 @@ LOGGER = logging.getLogger("distinv.till")
 
 
 @define
-class Context:
+class TillContext:
     backend: Backend
     name: str
     location: str

@@ -15,7 +15,7 @@ from distinv.api.backend import Backend
 from distinv.api.history.reading import archived_to, read_command
 from distinv.errors import Unavailable
 from distinv.inventory.protocol.queries import History
-from distinv.till.context import LOGGER, Context
+from distinv.till.context import LOGGER, TillContext
 from distinv.till.journal import Fork
 from distinv.till.records import Mark
 
@@ -31,12 +31,12 @@ async def last_mark(backend: Backend) -> Mark:
     return Mark(*page.end, page.end_checksum)
 
 
-async def has_last_step(context: Context) -> bool:
+async def has_last_step(context: TillContext) -> bool:
     """Return whether the servers show the till's last position, and so all its progress."""
     return await _look_for(context.backend, context.journal.position.last) is _Finding.PRESENT
 
 
-async def follow_history(context: Context, *, is_first_contact: bool) -> None:
+async def follow_history(context: TillContext, *, is_first_contact: bool) -> None:
     """Adopt the servers' history, and reopen the receipts that it may have lost."""
     journal = context.journal
     start = await context.backend.query(query_builders.history((0, 0), 1))
@@ -64,7 +64,7 @@ async def follow_history(context: Context, *, is_first_contact: bool) -> None:
     context.backend.set_bookmark(context.name, position.last.seq)
 
 
-async def _has_changed(context: Context, start: History) -> bool:
+async def _has_changed(context: TillContext, start: History) -> bool:
     """Return whether the history may lack the till's last step."""
     position = context.journal.position
     finding = await _look_for(context.backend, position.last)
@@ -88,7 +88,7 @@ async def _first_mark(backend: Backend, start: History) -> Mark:
     return Mark(*start.end, start.end_checksum, start.rows[0].time_us)
 
 
-async def _find_fork(context: Context, first: Mark, *, complete_from: int) -> Fork | None:
+async def _find_fork(context: TillContext, first: Mark, *, complete_from: int) -> Fork | None:
     """Return where this history leaves a known one, or None if it is a new inventory's."""
     marks = await context.on_disk(context.journal.marks)
     for inventory, mark in marks:

@@ -9,11 +9,11 @@ from msgspec.structs import replace
 
 from distinv.api import paging, query_builders
 from distinv.errors import InvalidRequest, NotFound
-from distinv.till.context import Context
-from distinv.till.records import Entry, Progress, State, total
+from distinv.till.context import TillContext
+from distinv.till.records import EntryState, JournalEntry, Progress, total
 
 
-def void(entry: Entry) -> Progress:
+def void(entry: JournalEntry) -> Progress:
     if entry.progress.is_void:
         return replace(entry.progress, rejection=None)
     return replace(
@@ -27,9 +27,9 @@ def void(entry: Entry) -> Progress:
     )
 
 
-def dismiss(entry: Entry) -> Progress:
+def dismiss(entry: JournalEntry) -> Progress:
     progress = entry.progress
-    if progress.is_final and entry.state is not State.WAITING and not entry.missing:
+    if progress.is_final and entry.state is not EntryState.WAITING and not entry.missing:
         return progress  # Only what `unbooked` lists can be given up.
     dismissed = replace(progress, is_dismissed=True, may_be_short=False, doubt="", rejection=None)
     booked = entry.known_trace.booked
@@ -42,9 +42,9 @@ def dismiss(entry: Entry) -> Progress:
     return replace(dismissed, may_be_short=True)
 
 
-def book_anyway(entry: Entry) -> Progress:
+def book_anyway(entry: JournalEntry) -> Progress:
     progress = entry.progress
-    if entry.state is State.WAITING:
+    if entry.state is EntryState.WAITING:
         if progress.doubt:
             return replace(progress, doubt="")
         if progress.period is not None and progress.asks_for_time:
@@ -58,7 +58,9 @@ def book_anyway(entry: Entry) -> Progress:
     )
 
 
-async def complete_dismissal(context: Context, entry: Entry, archived_to: int) -> Progress:
+async def complete_dismissal(
+    context: TillContext, entry: JournalEntry, archived_to: int
+) -> Progress:
     """Decide what stays of a receipt that `may_be_short`, now that its trace is up to date."""
     progress = replace(entry.progress, may_be_short=False)
     trace = progress.trace
@@ -78,7 +80,9 @@ async def complete_dismissal(context: Context, entry: Entry, archived_to: int) -
     return replace(progress, kept=dict(trace.booked - short), corrects_rest=True)
 
 
-async def _still_short(context: Context, entry: Entry, sku: str, archived_to: int) -> int | None:
+async def _still_short(
+    context: TillContext, entry: JournalEntry, sku: str, archived_to: int
+) -> int | None:
     """Return a sale's share of a shortfall, or None if archived. The oldest are paid off first."""
     trace = entry.progress.trace
     own_seqs = [each.seq for each in trace.commands if sku in each.units]

@@ -18,13 +18,13 @@ from distinv.till.journal_file import JournalFile
 from distinv.till.journal_recovery import JournalError
 from distinv.till.records import (
     UNKNOWN_INVENTORY,
-    Entry,
+    EntryState,
+    JournalEntry,
     Mark,
     Position,
     Progress,
     Sale,
     Stamp,
-    State,
 )
 
 T = TypeVar("T")
@@ -58,7 +58,7 @@ class Journal:
 
     # --- receipts -----------------------------------------------------------------------------
 
-    def add(self, number: str, sale: Sale, stamp: Stamp) -> Entry | None:
+    def add(self, number: str, sale: Sale, stamp: Stamp) -> JournalEntry | None:
         """Record a receipt durably. If its number is known, return the existing entry instead."""
         receipt = number, _json(sale), _json(stamp)
         with self.file.transaction(synced=True) as database:
@@ -69,24 +69,24 @@ class Journal:
             )
         return None if cursor.rowcount else self.find(number)
 
-    def find(self, number: str) -> Entry | None:
+    def find(self, number: str) -> JournalEntry | None:
         return next(iter(self._select("number = ?", number)), None)
 
-    def returns_of(self, reference: str) -> list[Entry]:
+    def returns_of(self, reference: str) -> list[JournalEntry]:
         candidates = self._select("instr(sale, ?)", _json(reference))
         return [entry for entry in candidates if entry.sale.original == reference]
 
-    def page(self, state: State, after_id: int, limit: int) -> list[Entry]:
+    def page(self, state: EntryState, after_id: int, limit: int) -> list[JournalEntry]:
         return self._select("state = ? AND id > ? ORDER BY id LIMIT ?", state, after_id, limit)
 
-    def open_page(self, after_id: int, limit: int) -> list[Entry]:
+    def open_page(self, after_id: int, limit: int) -> list[JournalEntry]:
         entries = []
         with self.file.connection():
-            for state in (State.NEW, State.DUE, State.WAITING):
+            for state in (EntryState.NEW, EntryState.DUE, EntryState.WAITING):
                 entries += self.page(state, after_id, limit)
         return sorted(entries, key=lambda entry: entry.id)[:limit]
 
-    def save(self, entry: Entry, last: Mark, now: Stamp) -> bool:
+    def save(self, entry: JournalEntry, last: Mark, now: Stamp) -> bool:
         """Store an entry's progress. Return False if a person has changed the entry meanwhile."""
         progress = entry.state, entry.inventory, entry.checked_seq, _json(entry.progress)
         position = msgspec.structs.replace(self.position, last=last)
@@ -103,7 +103,7 @@ class Journal:
             self.position = position
         return cursor.rowcount == 1
 
-    def decide(self, number: str, change: Callable[[Entry], Progress]) -> None:
+    def decide(self, number: str, change: Callable[[JournalEntry], Progress]) -> None:
         """Record a person's decision durably."""
         self.has_decisions = True
         with self.file.connection():
@@ -175,20 +175,20 @@ class Journal:
 
     # --- rows ---------------------------------------------------------------------------------
 
-    def _select(self, condition: str, *values: object) -> list[Entry]:
+    def _select(self, condition: str, *values: object) -> list[JournalEntry]:
         with self.file.connection() as database:
             query = f"SELECT {_COLUMNS} FROM receipts WHERE {condition}"
             rows = database.execute(query, values).fetchall()
         return [self._entry_of(row) for row in rows]
 
-    def _entry_of(self, row: tuple[Any, ...]) -> Entry:
+    def _entry_of(self, row: tuple[Any, ...]) -> JournalEntry:
         id, number, sale, stamp, state, inventory, checked_seq, progress, revision = row
-        return Entry(
+        return JournalEntry(
             id=id,
             number=number,
             sale=self._decode(sale, Sale),
             stamp=self._decode(stamp, Stamp),
-            state=State(state),
+            state=EntryState(state),
             inventory=inventory,
             checked_seq=checked_seq,
             progress=self._decode(progress, Progress),

@@ -50,7 +50,7 @@ _READER_WAIT_MS = 100
 """The time that a sale waits for another program, such as a backup, to stop reading."""
 
 
-class Owner(NamedTuple):
+class JournalOwner(NamedTuple):
     name: str
     location: str
     cluster: str
@@ -64,7 +64,7 @@ class Owner(NamedTuple):
 class JournalFile:
     """The open file, which any thread of this process can use."""
 
-    def __init__(self, path: str, owner: Owner) -> None:
+    def __init__(self, path: str, owner: JournalOwner) -> None:
         if path in ("", ":memory:"):
             raise ConfigError("a till's journal must be a file, so that it survives a restart")
         self.path = real_path(path)
@@ -108,7 +108,7 @@ class JournalFile:
                 self.path,
             )
 
-    def _prepare(self, owner: Owner) -> None:
+    def _prepare(self, owner: JournalOwner) -> None:
         database = self._database
         database.execute("PRAGMA fullfsync = ON")
         # A reused log must not keep the versions of earlier transactions at its end.
@@ -130,7 +130,7 @@ class JournalFile:
         # This comes last, so that a new file has its tables without a `-wal` file.
         database.execute("PRAGMA journal_mode = WAL")
 
-    def _check_identity(self, database: sqlite3.Connection, owner: Owner) -> None:
+    def _check_identity(self, database: sqlite3.Connection, owner: JournalOwner) -> None:
         if database.execute("PRAGMA application_id").fetchone() != (_APPLICATION_ID,):
             raise JournalError(f"{self.path} is not a till's journal; choose another file")
         (version,) = database.execute("PRAGMA user_version").fetchone()
@@ -139,7 +139,9 @@ class JournalFile:
                 f"the journal {self.path} has format version {version}, but this release reads "
                 f"version {FORMAT}; upgrade distinv"
             )
-        stored = Owner(*database.execute("SELECT name, location, cluster FROM till").fetchone())
+        stored = JournalOwner(
+            *database.execute("SELECT name, location, cluster FROM till").fetchone()
+        )
         # A store can be restored into a cluster, and the other way round.
         is_other_cluster = owner.cluster and stored.cluster not in ("", owner.cluster)
         if (stored.name, stored.location) != (owner.name, owner.location) or is_other_cluster:

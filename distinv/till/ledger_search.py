@@ -16,7 +16,7 @@ from distinv.api.arguments import time_us_of
 from distinv.api.history.reading import archived_to
 from distinv.model import Cursor, LedgerEntry
 from distinv.till.compat import claims
-from distinv.till.context import LOGGER, Context
+from distinv.till.context import LOGGER, TillContext
 from distinv.till.records import KEPT_US, NOTE_PREFIX
 
 _PAGES_AT_ONCE = 3
@@ -25,7 +25,7 @@ _PAGES_AT_ONCE = 3
 class LedgerSearch:
     """Reads the ledger back to `Position.searched_to`. It must begin before the till books."""
 
-    def __init__(self, context: Context) -> None:
+    def __init__(self, context: TillContext) -> None:
         self._context = context
         self._journal = context.journal
         self._prefix = context.reference("")

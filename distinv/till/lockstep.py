@@ -105,7 +105,7 @@ async def wait_for_earlier_visits(backend: Backend) -> None:
         await _Request()
 
 
-class Visit:
+class ReceiptVisit:
     def __init__(
         self, work: Coroutine[Any, Any, None], is_wanted: Callable[[], Awaitable[bool]]
     ) -> None:
@@ -137,7 +137,7 @@ class Visit:
             self._work.throw(_Abandoned() if is_in_doubt else _AbandonedWithoutEffect())
 
 
-async def run_together(backend: Backend, visits: list[Visit]) -> None:
+async def run_together(backend: Backend, visits: list[ReceiptVisit]) -> None:
     """Run visits that use a `PausingBackend` until all have ended, or one has raised an error."""
     try:
         await _resume(visits)
@@ -158,11 +158,11 @@ async def run_together(backend: Backend, visits: list[Visit]) -> None:
             visit.abandon()
 
 
-def _windows(visits: list[Visit]) -> list[list[Visit]]:
+def _windows(visits: list[ReceiptVisit]) -> list[list[ReceiptVisit]]:
     return [visits[start : start + WINDOW] for start in range(0, len(visits), WINDOW)]
 
 
-async def _resume(visits: list[Visit]) -> None:
+async def _resume(visits: list[ReceiptVisit]) -> None:
     for visit in visits:
         await visit.resume()
 
@@ -172,7 +172,7 @@ async def _read(backend: Backend, request: _Request) -> None:
     await request.record(backend.query(request.query))
 
 
-async def _drop_unwanted(visits: list[Visit]) -> list[Visit]:
+async def _drop_unwanted(visits: list[ReceiptVisit]) -> list[ReceiptVisit]:
     for visit in visits:
         if not await visit.is_wanted():
             visit.abandon()

@@ -7,9 +7,9 @@ from collections import Counter
 from distinv.api import paging, query_builders
 from distinv.till import steps
 from distinv.till.compat import claims, older_servers
-from distinv.till.context import Context
-from distinv.till.records import Entry, Wait, total
-from distinv.till.steps import Plan, Shelf
+from distinv.till.context import TillContext
+from distinv.till.records import JournalEntry, Wait, total
+from distinv.till.steps import ReceiptPlan, Shelf
 from distinv.till.traces import read_original
 
 CORRECT_BY_HAND = "Have the office correct the stock, and then call `dismiss`."
@@ -22,7 +22,7 @@ _UNKNOWN_ITEM = Wait("catalog", "unknown item. Add it to the catalog, or call `d
 _NOT_IN_LEDGER = Wait("person", f"the booking to undo is not in the ledger. {CORRECT_BY_HAND}")
 
 
-async def read_shelf(context: Context, entries: list[Entry]) -> Shelf:
+async def read_shelf(context: TillContext, entries: list[JournalEntry]) -> Shelf:
     """Look up the till's location, and the items that some receipts still have to book."""
     skus = sorted({sku for entry in entries for sku in entry.missing})
     shelf = Shelf(is_on_older_servers=not context.has_shortfalls)
@@ -41,8 +41,8 @@ async def read_shelf(context: Context, entries: list[Entry]) -> Shelf:
     return shelf
 
 
-async def plan_of(context: Context, entry: Entry, shelf: Shelf) -> Plan:
-    plan = Plan()
+async def plan_of(context: TillContext, entry: JournalEntry, shelf: Shelf) -> ReceiptPlan:
+    plan = ReceiptPlan()
     if entry.excess:
         _plan_corrections(plan, entry)
         return plan
@@ -68,7 +68,7 @@ async def plan_of(context: Context, entry: Entry, shelf: Shelf) -> Plan:
     return plan
 
 
-async def _plan_return(context: Context, plan: Plan, entry: Entry) -> None:
+async def _plan_return(context: TillContext, plan: ReceiptPlan, entry: JournalEntry) -> None:
     movements = entry.progress.trace.movements
     original = await read_original(context, entry)
     for seq, sold in sorted(original.items(), reverse=True):
@@ -88,7 +88,7 @@ async def _plan_return(context: Context, plan: Plan, entry: Entry) -> None:
     plan.hold(entry.missing, Wait("sale", reason))
 
 
-def _plan_corrections(plan: Plan, entry: Entry) -> None:
+def _plan_corrections(plan: ReceiptPlan, entry: JournalEntry) -> None:
     trace = entry.progress.trace
     for movement in reversed(trace.commands):
         undone = total(each.units for each in trace.corrections if each.reverses == movement.seq)

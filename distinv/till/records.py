@@ -18,7 +18,7 @@ WaitsFor: TypeAlias = Literal["servers", "time", "stock", "catalog", "sale", "pe
 KEPT_US = 90 * 24 * 3_600 * SECOND
 """The time for which a booked receipt stays in the journal."""
 UNKNOWN_INVENTORY = 0
-"""The `Entry.inventory` of a receipt that the current inventory may or may not reflect."""
+"""The `JournalEntry.inventory` of a receipt that the current inventory may or may not reflect."""
 
 
 class _Record(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -67,7 +67,7 @@ class Stamp(_Record, frozen=True):
         return max(self.contact_us, self.local_us + self.offset_us)
 
 
-class Period(_Record, frozen=True):
+class TimeBounds(_Record, frozen=True):
     earliest_us: int
     latest_us: int
 
@@ -75,7 +75,7 @@ class Period(_Record, frozen=True):
         return min(max(time_us, self.earliest_us), self.latest_us)
 
 
-class Movement(_Record, frozen=True):
+class BookedUnits(_Record, frozen=True):
     """Units of a receipt that one command has booked or corrected."""
 
     seq: int
@@ -98,11 +98,11 @@ class Claim(_Record, frozen=True):
 class Trace(_Record, frozen=True):
     """Everything that the inventory has of a receipt, including what has been archived."""
 
-    movements: tuple[Movement, ...] = ()
+    movements: tuple[BookedUnits, ...] = ()
     claims: tuple[Claim, ...] = ()
-    fulfillments: tuple[Movement, ...] = ()
+    fulfillments: tuple[BookedUnits, ...] = ()
     """The commands behind `Claim.fulfilled`, as far as the ledger shows them."""
-    corrections: tuple[Movement, ...] = ()
+    corrections: tuple[BookedUnits, ...] = ()
     """Corrected units still count as `booked`. The undo of a correction has negative units."""
 
     @property
@@ -111,7 +111,7 @@ class Trace(_Record, frozen=True):
         return moved + total(claim.fulfilled for claim in self.claims)
 
     @property
-    def commands(self) -> tuple[Movement, ...]:
+    def commands(self) -> tuple[BookedUnits, ...]:
         """The bookings that a correction can name."""
         return self.movements + self.fulfillments
 
@@ -155,7 +155,7 @@ class Progress(_Record, frozen=True):
     rejection: Wait | None = None
     doubt: str = ""
     """The reason why the trace may be incomplete. Only a person can remove it."""
-    period: Period | None = None
+    period: TimeBounds | None = None
     """The times that are possible, if `time_us` is only an estimate."""
     asks_for_time: bool = False
     """Whether lines wait because of a count within the `period`."""
@@ -179,7 +179,7 @@ class Progress(_Record, frozen=True):
         return self.is_dismissed or self.is_void
 
 
-class State(StrEnum):
+class EntryState(StrEnum):
     NEW = "new"
     """No progress is recorded. An earlier process may have made some."""
     DUE = "due"
@@ -190,14 +190,14 @@ class State(StrEnum):
     CLOSED = "closed"
 
 
-class Entry(_Record, frozen=True):
+class JournalEntry(_Record, frozen=True):
     """A row of the journal."""
 
     id: int
     number: str
     sale: Sale
     stamp: Stamp
-    state: State
+    state: EntryState
     inventory: int
     """The till's own number for the inventory to which the progress refers."""
     checked_seq: int

@@ -30,10 +30,10 @@ from distinv.till import decisions
 from distinv.till.booking import RETRY_US, warn_of_late_retry
 from distinv.till.bookkeeper import Bookkeeper
 from distinv.till.clock import TillClock, date
-from distinv.till.context import LOGGER, Context
+from distinv.till.context import LOGGER, TillContext
 from distinv.till.journal import Journal
-from distinv.till.journal_file import JournalFile, Owner
-from distinv.till.records import Entry, Sale, Stamp, State, Wait, WaitsFor
+from distinv.till.journal_file import JournalFile, JournalOwner
+from distinv.till.records import EntryState, JournalEntry, Sale, Stamp, Wait, WaitsFor
 
 ReceiptNumber: TypeAlias = str | int | UUID
 
@@ -69,11 +69,11 @@ class UnbookedReceipt(PlainData):
 
 
 @frozen
-class Settings:
+class TillSettings:
     """The arguments of a till, which `checked` validates without touching the disk."""
 
     backend: Backend
-    owner: Owner
+    owner: JournalOwner
     path: str
     clock: Callable[[], int] | None
 
@@ -85,7 +85,7 @@ class Settings:
         journal: str | os.PathLike[str],
         location: str,
         clock: Callable[[], int] | None,
-    ) -> Settings:
+    ) -> TillSettings:
         if backend.is_partitioned:
             raise InvalidRequest(
                 "A Till cannot use a partitioned client, because each partition has its own "
@@ -99,14 +99,14 @@ class Settings:
         check_location(location)
         if clock is not None:
             check_type("clock", clock, Callable, "a function that returns microseconds since 1970")
-        owner = Owner(text(name), text(location), backend.cluster_name)
+        owner = JournalOwner(text(name), text(location), backend.cluster_name)
         return cls(backend, owner, checked_path("journal", journal), clock)
 
 
 class Register:
     """The implementation of both `Till` classes, which document the methods."""
 
-    def __init__(self, settings: Settings) -> None:
+    def __init__(self, settings: TillSettings) -> None:
         owner = settings.owner
         self.file = JournalFile(settings.path, owner)
         try:
@@ -114,7 +114,7 @@ class Register:
             self._clock = TillClock(
                 settings.backend, owner.location, settings.clock, self._journal.last_stamp
             )
-            self._context = Context(
+            self._context = TillContext(
                 settings.backend, owner.name, owner.location, self._journal, self._clock
             )
             self.bookkeeper = Bookkeeper(self._context)
@@ -196,7 +196,7 @@ class Register:
         """Return whether a connected till has work that it could finish at once."""
         if self.bookkeeper.obstacle is not None:
             return False
-        return any(self._journal.page(state, 0, 1) for state in (State.NEW, State.DUE))
+        return any(self._journal.page(state, 0, 1) for state in (EntryState.NEW, EntryState.DUE))
 
     def unbooked(self, now: Stamp) -> list[UnbookedReceipt]:
         receipts = []
@@ -206,7 +206,7 @@ class Register:
             after_id = page[-1].id
         return receipts
 
-    def _describe(self, entry: Entry, now: Stamp) -> UnbookedReceipt:
+    def _describe(self, entry: JournalEntry, now: Stamp) -> UnbookedReceipt:
         wait = self._wait_of(entry)
         return UnbookedReceipt(
             number=entry.number,
@@ -219,24 +219,24 @@ class Register:
             is_void=entry.progress.is_void or entry.progress.may_be_short or bool(entry.excess),
         )
 
-    def _wait_of(self, entry: Entry) -> Wait:
+    def _wait_of(self, entry: JournalEntry) -> Wait:
         obstacle = self.bookkeeper.obstacle
         if isinstance(obstacle, HistoryMismatch):
             return Wait("servers", f"Restart the till's program. {obstacle}")
         if obstacle is not None:
             return Wait("servers", str(obstacle) or repr(obstacle))
-        if entry.state is State.WAITING and entry.progress.wait is not None:
+        if entry.state is EntryState.WAITING and entry.progress.wait is not None:
             return entry.progress.wait
         return Wait("servers", "The servers have not confirmed the receipt yet.")
 
 
-def _is_listed(entry: Entry) -> bool:
+def _is_listed(entry: JournalEntry) -> bool:
     return not entry.progress.is_final or bool(_open_lines(entry))
 
 
-def _open_lines(entry: Entry) -> Mapping[str, int]:
+def _open_lines(entry: JournalEntry) -> Mapping[str, int]:
     lines = entry.excess or entry.missing
-    if not lines and entry.state is State.WAITING:
+    if not lines and entry.state is EntryState.WAITING:
         return entry.sale.lines  # The till cannot tell which units to take back.
     return lines
 

@@ -64,7 +64,7 @@ class Shelf:
 
 
 @define
-class Plan:
+class ReceiptPlan:
     steps: list[Step] = Factory(list)
     """Commands that the servers should accept now. Each outdates the others."""
     obstacles: dict[str, Wait] = Factory(dict)

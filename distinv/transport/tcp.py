@@ -1,7 +1,7 @@
 """The TCP transport, which sends datagrams over connections that it opens on demand.
 
 A datagram for a plain address uses a connection that this side opened to that address. A datagram
-for an `Accepted` address uses the connection that the address came from. An incoming connection
+for an `AcceptedAddress` uses the connection that the address came from. An incoming connection
 therefore gets only the replies to its own datagrams, whatever its port or its greeting says.
 """
 
@@ -48,7 +48,7 @@ _EXHAUSTED_PAUSE_S = 0.05
 _WARNING_INTERVAL_S = 60.0
 
 
-class Accepted(tuple[str, int]):
+class AcceptedAddress(tuple[str, int]):
     """The source address of an accepted connection. Replies must be sent to this very object.
 
     A client is shown with its source port, and equals no other address. A server is shown with its
@@ -61,7 +61,7 @@ class Accepted(tuple[str, int]):
     """Whether the port is a listening port, which can be dialed once the connection has ended."""
 
     def __eq__(self, other: object) -> bool:
-        if type(other) is Accepted:
+        if type(other) is AcceptedAddress:
             return self.serial == other.serial
         return self.listens and tuple.__eq__(self, other) is True
 
@@ -149,7 +149,7 @@ class TcpTransport:
         return connection
 
     def _connection_to(self, address: Address) -> Connection | None:
-        if type(address) is Accepted:
+        if type(address) is AcceptedAddress:
             connection = self._accepted.get(address.serial)
             if connection is not None:
                 self._strangers.pop(address.serial, None)
@@ -204,7 +204,7 @@ class TcpTransport:
 
     async def probe(self, address: Address) -> bool:
         """Return True if the host refuses a connection within `probe_tries * probe_wait_us`."""
-        if (type(address) is not Accepted or address.listens) and is_unicast(address):
+        if (type(address) is not AcceptedAddress or address.listens) and is_unicast(address):
             wait_s = self._network.probe_tries * self._network.probe_wait_us / SECOND
             with anyio.move_on_after(wait_s), suppress(*NOT_AN_ADDRESS):
                 try:
@@ -278,7 +278,7 @@ class TcpTransport:
         self._start_ticking()
 
     def _source_of(self, serial: int, remote: Address, port: int) -> Address:
-        source = Accepted((remote[0], port or remote[1]))
+        source = AcceptedAddress((remote[0], port or remote[1]))
         source.serial, source.listens = serial, bool(port)
         # Only a client itself can replace its connection, so a reset would gain nothing.
         if port and (connection := self._accepted.get(serial)):

@@ -1,6 +1,6 @@
 """The default transport of a server: UDP, and TCP on the same address and port.
 
-Plain addresses are reached by UDP. Whoever connects by TCP has an `Accepted` address, and is
+Plain addresses are reached by UDP. Whoever connects by TCP has an `AcceptedAddress` address, and is
 answered by TCP. A UDP peer and a TCP peer with the same host and port are therefore never confused.
 """
 
@@ -15,7 +15,7 @@ from attrs import evolve
 
 from distinv._util.hosts import format_address
 from distinv.transport.api import Address, Datagram, GroupListener, Transport, TransportContext
-from distinv.transport.tcp import Accepted, TcpTransport
+from distinv.transport.tcp import AcceptedAddress, TcpTransport
 from distinv.transport.tcp_sockets import listen
 from distinv.transport.udp import UdpTransport, open_udp
 
@@ -43,15 +43,15 @@ class UdpAndTcpTransport:
         return self.udp.payload_bytes
 
     def is_reliable(self, address: Address) -> bool:
-        return type(address) is Accepted
+        return type(address) is AcceptedAddress
 
     def send(self, datagrams: Iterable[tuple[Address, bytes]]) -> None:
         if self.tcp.stats.accepted:
             mixed = list(datagrams)
-            datagrams = [each for each in mixed if type(each[0]) is not Accepted]
+            datagrams = [each for each in mixed if type(each[0]) is not AcceptedAddress]
             if len(datagrams) < len(mixed):
                 self.udp.send(datagrams)
-                self.tcp.send([each for each in mixed if type(each[0]) is Accepted])
+                self.tcp.send([each for each in mixed if type(each[0]) is AcceptedAddress])
                 return
         self.udp.send(datagrams)
 
@@ -65,7 +65,7 @@ class UdpAndTcpTransport:
         return batch
 
     async def probe(self, address: Address) -> bool:
-        return await (self.tcp if type(address) is Accepted else self.udp).probe(address)
+        return await (self.tcp if type(address) is AcceptedAddress else self.udp).probe(address)
 
     def join_group(self, group: Address) -> GroupListener:
         """See `GroupTransport.join_group`."""

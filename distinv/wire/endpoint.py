@@ -53,7 +53,7 @@ from distinv.wire.path import (
 from distinv.wire.peer import Peer
 from distinv.wire.seal import Opener, Seal
 from distinv.wire.slow_path import Arrival, SlowPath
-from distinv.wire.transfer import Transfer
+from distinv.wire.transfer import TransferProgress
 from distinv.wire.versions import PROTOCOL_VERSIONS
 
 PAYLOAD_BYTES_MIN = 576
@@ -383,11 +383,11 @@ class Endpoint:
         known = self._peers.get(peer)
         return 0 if known is None else known.handshake.boot
 
-    def transfers_of(self, peer: NodeId) -> tuple[Transfer, Transfer]:
+    def transfers_of(self, peer: NodeId) -> tuple[TransferProgress, TransferProgress]:
         """Return the progress of large messages from the peer, and of those to the peer."""
         known = self._peers.get(peer)
         if known is None:
-            return Transfer(NEVER), Transfer(NEVER)
+            return TransferProgress(NEVER), TransferProgress(NEVER)
         return known.transfers
 
     def is_delivering(self, peer: NodeId, since: int) -> bool:

@@ -61,7 +61,7 @@ from distinv.wire.frame import (
     room_after,
 )
 from distinv.wire.stream import StreamReader, StreamWriter
-from distinv.wire.transfer import Transfer
+from distinv.wire.transfer import TransferProgress
 from distinv.wire.versions import PROTOCOL_VERSIONS, Since
 
 WINDOW_FLOOR_SEGMENTS = 4
@@ -164,7 +164,7 @@ class LinkSender:
         """Queued data that has not been sent yet."""
         self.push = self._stream.push
         """Queue a message, or return False if the queue is full."""
-        self.transfer = Transfer(self._timing.client_silence_us)
+        self.transfer = TransferProgress(self._timing.client_silence_us)
         """The acknowledged part of the messages that were queued together."""
         self._base = 0
         self._in_flight: deque[_Segment] = deque()
@@ -518,7 +518,7 @@ class LinkReceiver:
         """Smoothed time for which such requests have waited for their acknowledgements."""
         self._prompt_acks_left = 0
         self._stream = StreamReader(self._limits.message_bytes)
-        self.transfer = Transfer(self._timing.client_silence_us)
+        self.transfer = TransferProgress(self._timing.client_silence_us)
         """The received part of the next message."""
 
     # --- receiving --------------------------------------------------------------------------

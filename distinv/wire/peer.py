@@ -25,7 +25,7 @@ from distinv.wire.link import NEVER, LinkContext, LinkReceiver, LinkSender, jitt
 from distinv.wire.path import Path
 from distinv.wire.preference import Preference, compare
 from distinv.wire.seal import Seal
-from distinv.wire.transfer import Transfer
+from distinv.wire.transfer import TransferProgress
 
 _MOVES = 2
 _UNRESPONSIVE_TIMEOUTS = 4
@@ -95,7 +95,7 @@ class Peer:
         return bool(self.boot) or not self._sender.idle
 
     @property
-    def transfers(self) -> tuple[Transfer, Transfer]:
+    def transfers(self) -> tuple[TransferProgress, TransferProgress]:
         return self._receiver.transfer, self._sender.transfer
 
     @property

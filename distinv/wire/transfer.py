@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 
-class Transfer:
+class TransferProgress:
     """Only new data counts. A peer that cannot hear us keeps retransmitting old data."""
 
     __slots__ = ("_began_at", "_slow_us", "advanced_at", "is_open", "slow_at")

@@ -17,7 +17,7 @@ from distinv.api import query_builders
 from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
 from distinv.api.history.commands import PastCommand, PastEffect
-from distinv.api.history.movements import Balance, Movement
+from distinv.api.history.movements import Balance, LedgerMovement
 from distinv.api.history.reading import read_command
 from distinv.api.history.sales import LONG_AGO_US, time_of
 from distinv.errors import InvalidRequest
@@ -45,20 +45,20 @@ class Span(NamedTuple):
     last_us: int
 
 
-class Transfer(NamedTuple):
+class PastTransfer(NamedTuple):
     time_us: int
     balance: Balance
     units: int
 
 
-class Availability(NamedTuple):
+class PastAvailability(NamedTuple):
     """The recent past of one level."""
 
     on_sale: Sequence[Span]
     """The periods with stock, and the moments at which goods left without. They can overlap."""
     sales: Sequence[int]
     """The time of each sale."""
-    sent: Sequence[Transfer]
+    sent: Sequence[PastTransfer]
 
 
 class _Entry(msgspec.Struct, gc=False):
@@ -98,7 +98,7 @@ class AvailabilityTally:
     """Follows all commands after a seq, in order."""
 
     def __init__(self) -> None:
-        self.by_sku: dict[str, Mapping[str, Availability]] = {}
+        self.by_sku: dict[str, Mapping[str, PastAvailability]] = {}
         """The levels that have moved, once refreshed. The inner mappings are never modified."""
         self.senders: set[Balance] = set()
         """The balances that transfers have taken goods from."""
@@ -109,7 +109,7 @@ class AvailabilityTally:
         self._since_us = 0
         self._stocktakes: defaultdict[int, dict[str, CountLineRow]] = defaultdict(dict)
 
-    def add(self, command: PastCommand, movements: list[Movement]) -> None:
+    def add(self, command: PastCommand, movements: list[LedgerMovement]) -> None:
         levels = [self._record(command, movement) for movement in movements]
         for effect in command.effects:
             self._follow_stocktake(effect)
@@ -154,7 +154,7 @@ class AvailabilityTally:
         others = self.by_sku.get(level.sku, {})
         self.by_sku[level.sku] = {**others, level.location: _availability_of(level)}
 
-    def _record(self, command: PastCommand, movement: Movement) -> _Level:
+    def _record(self, command: PastCommand, movement: LedgerMovement) -> _Level:
         effect = movement.effect
         line = effect.lines[movement.line]
         level = self._levels[line.sku].get(line.location)
@@ -276,14 +276,14 @@ def _role_of(kind: str, causes: Mapping[str, int], delta: int) -> str:
     return TRANSFERRED if TRANSFERRED in causes else _OTHER
 
 
-def _availability_of(level: _Level) -> Availability:
+def _availability_of(level: _Level) -> PastAvailability:
     entries = (level.older or []) + level.entries
     opening = level.net - sum(entry.delta for entry in entries)
     events = _events_of(entries, opening)
     outgoing = [event for event in events if event.delta < 0]
     sales = [event.time_us for event in outgoing if event.entry.role == SOLD]
     sent = [
-        Transfer(event.time_us, event.entry.balance, -event.delta)
+        PastTransfer(event.time_us, event.entry.balance, -event.delta)
         for event in outgoing
         if event.entry.role == TRANSFERRED and event.entry.balance is not None
     ]
@@ -294,7 +294,7 @@ def _availability_of(level: _Level) -> Availability:
         opened_us = next((event.time_us for event in events if _opens(event)), FOREVER_US)
         if first_sale_us < opened_us:
             on_sale.append(Span(first_sale_us, opened_us))
-    return Availability(on_sale, sales, sent)
+    return PastAvailability(on_sale, sales, sent)
 
 
 def _opens(event: _Event) -> bool:

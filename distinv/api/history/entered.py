@@ -20,7 +20,7 @@ from distinv.model import LedgerEntry
 _STOCKTAKES_KEPT = 64
 
 
-class Figure(NamedTuple):
+class CountedFigure(NamedTuple):
     """The stock that a count has stated."""
 
     quantity: int
@@ -29,7 +29,7 @@ class Figure(NamedTuple):
 
 class Entered(NamedTuple):
     entry: LedgerEntry
-    figure: Figure | None = None
+    figure: CountedFigure | None = None
     """None for a movement, and for a count whose quantity is no longer known."""
 
 
@@ -56,11 +56,11 @@ class StocktakeCache:
     """The figures of applied stocktakes, which never change and can only be read as a whole."""
 
     def __init__(self) -> None:
-        self._by_command: dict[tuple[int, datetime], list[dict[str, Figure]]] = {}
+        self._by_command: dict[tuple[int, datetime], list[dict[str, CountedFigure]]] = {}
 
     async def figures(
         self, backend: Backend, entry: LedgerEntry, timeout: float
-    ) -> list[dict[str, Figure]]:
+    ) -> list[dict[str, CountedFigure]]:
         """Return the figures by SKU of each stocktake that an entry's command has applied."""
         key = entry.seq, entry.at  # A restore reuses seqs.
         stocktakes = self._by_command.pop(key, None)
@@ -82,10 +82,12 @@ async def _commands_at(backend: Backend, seq: int, timeout: float) -> list[PastC
     return commands_in(await backend.query(query), seq)
 
 
-async def _figures_of(backend: Backend, effect: PastEffect, timeout: float) -> dict[str, Figure]:
+async def _figures_of(
+    backend: Backend, effect: PastEffect, timeout: float
+) -> dict[str, CountedFigure]:
     if effect.kind == Kind.SET_ON_HAND:
         return {
-            line.sku: Figure(recount.quantity, recount.is_superseded)
+            line.sku: CountedFigure(recount.quantity, recount.is_superseded)
             for line, recount in zip(effect.lines, effect.recounts)
         }
     if effect.kind != Kind.APPLY_COUNT or effect.stocktake is None:
@@ -94,5 +96,5 @@ async def _figures_of(backend: Backend, effect: PastEffect, timeout: float) -> d
         count = await backend.query(query_builders.get_count(effect.stocktake.id, timeout=timeout))
     except UnknownCount:
         return {}
-    shared_figure = cache(Figure)  # Sharing figures and SKUs keeps a `StocktakeCache` small.
+    shared_figure = cache(CountedFigure)  # Sharing figures and SKUs keeps a `StocktakeCache` small.
     return {intern(line.sku): shared_figure(line.counted, line.superseded) for line in count.lines}

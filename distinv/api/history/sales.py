@@ -13,7 +13,7 @@ from collections.abc import Iterator
 import msgspec
 
 from distinv.api.history.commands import PastCommand, PastEffect
-from distinv.api.history.movements import Balance, Movement
+from distinv.api.history.movements import Balance, LedgerMovement
 from distinv.inventory.protocol.causes import SOLD
 from distinv.inventory.protocol.kinds import Kind
 
@@ -93,7 +93,7 @@ class SalesTally:
         """A heap of the sales in `sold`."""
         self._deleted_at: dict[str, int] = {}
 
-    def add(self, command: PastCommand, movements: list[Movement]) -> None:
+    def add(self, command: PastCommand, movements: list[LedgerMovement]) -> None:
         for sale in self._sales_of(command, movements):
             self._by_seq.setdefault(command.seq, []).append(sale)
             if sale.time_us >= self.since_us:
@@ -117,7 +117,7 @@ class SalesTally:
             if sale.seq > self._deleted_at.get(balance.sku, 0):
                 self.sold[balance.sku][balance] += sign * units
 
-    def _sales_of(self, command: PastCommand, movements: list[Movement]) -> list[_Sale]:
+    def _sales_of(self, command: PastCommand, movements: list[LedgerMovement]) -> list[_Sale]:
         sales: dict[tuple[int, _Sale | None], _Sale] = {}
         mistakes: dict[int, _Mistake] = {}
 

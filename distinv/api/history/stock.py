@@ -29,14 +29,14 @@ NO_SKU = "\U0010fffd"
 """A prefix for a listing whose rows are not needed."""
 
 
-class OnHand(NamedTuple):
+class PastOnHand(NamedTuple):
     sku: str
     location: str
     on_hand: int
     shortfall: int
 
     @classmethod
-    def before(cls, effect: PastEffect, line: LineEffect) -> OnHand:
+    def before(cls, effect: PastEffect, line: LineEffect) -> PastOnHand:
         """Return a level as it was before one of an effect's lines."""
         shortfall = line.shortfall
         if effect.changes_shortfall:
@@ -48,7 +48,7 @@ class OnHand(NamedTuple):
         return not self.on_hand and not self.shortfall
 
 
-PutLevels: TypeAlias = Callable[[Iterable[OnHand]], None]
+PutLevels: TypeAlias = Callable[[Iterable[PastOnHand]], None]
 
 
 async def seq_at(backend: Backend, moment: Moment) -> int:
@@ -93,13 +93,13 @@ async def read_stock(backend: Backend, seq: int, put: PutLevels) -> None:
         while later.seq < page.seq:
             await later.read_page(page.seq)
         unchanged = [row for row in page.levels if (row.sku, row.location) not in later.before]
-        put(OnHand(row.sku, row.location, row.on_hand, row.shortfall) for row in unchanged)
+        put(PastOnHand(row.sku, row.location, row.on_hand, row.shortfall) for row in unchanged)
     put(later.before.values())
 
 
 async def _search(backend: Backend, seq: int, put: PutLevels) -> None:
     async for page in paging.pages(backend, partial(query_builders.list_levels, at=seq)):
-        put(OnHand(level.sku, level.location, level.on_hand, level.shortfall) for level in page)
+        put(PastOnHand(level.sku, level.location, level.on_hand, level.shortfall) for level in page)
 
 
 class _Listing:
@@ -145,7 +145,7 @@ class _LaterHistory:
         self.seq = seq
         """The seq up to which the commands have been read."""
         self.lines = 0
-        self.before: dict[tuple[str, str], OnHand] = {}
+        self.before: dict[tuple[str, str], PastOnHand] = {}
         """The stock of each level before its first line."""
 
     async def read_page(self, last_seq: int) -> None:
@@ -163,4 +163,4 @@ class _LaterHistory:
                 for line in effect.lines:
                     level = line.sku, line.location
                     if level not in self.before:
-                        self.before[level] = OnHand.before(effect, line)
+                        self.before[level] = PastOnHand.before(effect, line)

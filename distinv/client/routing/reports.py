@@ -7,7 +7,7 @@ the table of servers, and tells the router. It keeps no state of its own.
 from __future__ import annotations
 
 from distinv.client.context import Context
-from distinv.client.routing.router import Requests, Router
+from distinv.client.routing.router import PendingCalls, Router
 from distinv.client.routing.servers import Server, host_and_port
 from distinv.entry import NodeId
 from distinv.transport.api import Address
@@ -21,7 +21,7 @@ LEADERLESS = frozenset({"no_leader", "no_quorum", "not_leader"})
 class ServerReports:
     """Handles beacons, pongs, server lists, redirects and the events of links."""
 
-    def __init__(self, context: Context, router: Router, requests: Requests) -> None:
+    def __init__(self, context: Context, router: Router, requests: PendingCalls) -> None:
         self._endpoint = context.endpoint
         self._router = router
         self._requests = requests

@@ -29,7 +29,7 @@ from distinv.transport.api import Address
 from distinv.wire.events import Notice
 
 
-class Requests(Protocol):
+class PendingCalls(Protocol):
     """The router's view of all pending calls."""
 
     @property
@@ -79,7 +79,7 @@ class Requests(Protocol):
 class Router:
     """Chooses the server that the client talks to."""
 
-    def __init__(self, context: Context, requests: Requests) -> None:
+    def __init__(self, context: Context, requests: PendingCalls) -> None:
         self.finder = Finder(
             context, is_bound=lambda: requests.bound, on_forgotten=self._forget_cluster
         )

@@ -22,8 +22,15 @@ from distinv.api.history.reading import (
     command_pages,
     latest_seq,
 )
-from distinv.files.booking.import_run import ItemChange, Movement, PointChange, Posting, Reset, Run
-from distinv.files.booking.lookalikes import Outline, origin_of
+from distinv.files.booking.import_run import (
+    CommandToUndo,
+    ImportedItemChange,
+    PointChange,
+    Posting,
+    Reset,
+    Run,
+)
+from distinv.files.booking.lookalikes import BatchOutline, origin_of
 from distinv.files.booking.marks import (
     COUNTED_SINCE,
     ORDER_KEY,
@@ -143,7 +150,7 @@ class ImportHistory:
             run.doubtful_seqs.append(command.seq)
         return False
 
-    def _outline_of(self, batch: BatchId, command: PastCommand) -> Outline | None:
+    def _outline_of(self, batch: BatchId, command: PastCommand) -> BatchOutline | None:
         """Outline a command for comparison, or return None if it would mislead.
 
         A no-op or a part of a split batch does not resemble the other batches, and a batch without
@@ -156,9 +163,9 @@ class ImportHistory:
             return None
         if first.item and not further and is_same(first.item, self.items.get(first.item.sku)):
             return None
-        return Outline.of(batch, command)
+        return BatchOutline.of(batch, command)
 
-    def _drop_earlier_lookalikes(self, first_batch: Outline) -> None:
+    def _drop_earlier_lookalikes(self, first_batch: BatchOutline) -> None:
         """Forget the commands with similar keys that another program sent before the import."""
         earlier = self.run.unproven
         if earlier and all(origin_of(command, first_batch) == "other" for command in earlier):
@@ -330,7 +337,7 @@ class ImportHistory:
         if effect.item is not None:
             sku = effect.item.sku
             before = run.items[sku].before if sku in run.items else self.items.get(sku)
-            run.items[sku] = ItemChange(before, effect.item)
+            run.items[sku] = ImportedItemChange(before, effect.item)
         if effect.reorder_point is not None:
             sku, point = effect.reorder_point
             run.points[sku] = PointChange(self.points.get(sku), point)
@@ -341,7 +348,7 @@ class ImportHistory:
             return
         run = self.run
         if seq not in run.movements:
-            run.movements[seq] = Movement(seq, booked_seq)
+            run.movements[seq] = CommandToUndo(seq, booked_seq)
         movement = run.movements[seq]
         time_us = self._time_of(effect)
         if effect.is_operation and time_us > self._time_us - GRACE_US:
@@ -480,7 +487,7 @@ class ImportHistory:
         return None if item is None else (item.unit, item.scale)
 
 
-def _update_done(movement: Movement, reversal: PastEffect) -> None:
+def _update_done(movement: CommandToUndo, reversal: PastEffect) -> None:
     """Take over the totals that the history states. They fall when a reversal is reversed."""
     totals = reversal.reversed_so_far
     if totals is None:

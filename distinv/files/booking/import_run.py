@@ -12,7 +12,7 @@ from typing import NamedTuple
 from attrs import Factory, define
 
 from distinv._util.messages import Message
-from distinv.files.booking.lookalikes import Outline
+from distinv.files.booking.lookalikes import BatchOutline
 from distinv.files.checking.preview import Key
 from distinv.inventory.protocol.outcomes import CountLineRow, ItemRow
 
@@ -21,7 +21,7 @@ _RESETS_MAX = 16
 
 
 @define
-class Movement:
+class CommandToUndo:
     """A command that an undo must reverse.
 
     This is a batch of the import, or a command that restored a batch by reversing its reversal.
@@ -100,7 +100,7 @@ class Posting(NamedTuple):
     cause: str
 
 
-class ItemChange(NamedTuple):
+class ImportedItemChange(NamedTuple):
     before: ItemRow | None
     """None if the item is new, or if its earlier state has been archived."""
     after: ItemRow
@@ -130,9 +130,9 @@ class Run:
         """Whether the batches are sales with numbered keys, or None until one has moved stock."""
         self.is_certain = False
         """Whether this is an import, and not just commands with similar keys."""
-        self.last_batch: Outline | None = None
+        self.last_batch: BatchOutline | None = None
         """The batch with which the next command is compared if only its key names the import."""
-        self.unproven: list[Outline] = []
+        self.unproven: list[BatchOutline] = []
         """The commands that were taken for batches before any note named the import."""
         self.foreign_seqs: list[int] = []
         """Commands that have a key like a batch's, but were judged not to be the import's."""
@@ -140,7 +140,7 @@ class Run:
         """Commands that count as batches, although another program may have sent them."""
         self.stocktake: int | None = None
         """The stocktake in which the import recorded counts."""
-        self.movements: dict[int, Movement] = {}
+        self.movements: dict[int, CommandToUndo] = {}
         """The movements by seq."""
         self.offsetting: Counter[tuple[Key, str]] = Counter()
         """Remaining adjustments that cancel out within a batch, by level and reference."""
@@ -164,7 +164,7 @@ class Run:
         """Unit and scale of each moved item at the time, or None if the history lacks them."""
         self.other_units: set[str] = set()
         """The moved items that have, or may have, had another unit or scale since."""
-        self.items: dict[str, ItemChange] = {}
+        self.items: dict[str, ImportedItemChange] = {}
         self.points: dict[str, PointChange] = {}
         self.is_undone = False
         """Whether an undo has begun."""
@@ -184,7 +184,7 @@ class Run:
                         changes[level] += units
         return changes
 
-    def own_returns(self) -> list[Movement]:
+    def own_returns(self) -> list[CommandToUndo]:
         """Return the import's returns of its own sales, unless they have been reversed."""
         return [
             movement
@@ -192,15 +192,15 @@ class Run:
             if any(map(movement.left, movement.own_sales))
         ]
 
-    def assume_reversed(self, movement: Movement, level: Key, units: int) -> None:
+    def assume_reversed(self, movement: CommandToUndo, level: Key, units: int) -> None:
         """Record a reversal that a dry run does not send."""
         movement.add_done(level, units)
         for sale, share in self._sales_behind(movement, level, units):
             sale.add_done(level, -share)
 
     def _sales_behind(
-        self, movement: Movement, level: Key, units: int
-    ) -> Iterator[tuple[Movement, int]]:
+        self, movement: CommandToUndo, level: Key, units: int
+    ) -> Iterator[tuple[CommandToUndo, int]]:
         """Yield the sales that get units back if those of an own return are reversed."""
         for seq, returned in movement.own_sales.get(level, Counter()).items():
             share = min(units, returned)
@@ -219,14 +219,14 @@ class Run:
             # The next reset stands in for the forgotten one, so no reversal or undo may match it.
             resets[0] = resets[0]._replace(seq=0, is_count=True, absorbs_corrections=absorbs)
 
-    def reset_of(self, movement: Movement, level: Key) -> Reset | None:
+    def reset_of(self, movement: CommandToUndo, level: Key) -> Reset | None:
         """Return the last reset that has replaced a level's quantity, and with it the movement.
 
         Taking such a movement off the stock would correct the mistake a second time.
         """
         return next(self._resets_after(movement, level), None)
 
-    def is_correctable(self, movement: Movement, level: Key) -> bool:
+    def is_correctable(self, movement: CommandToUndo, level: Key) -> bool:
         """Return whether counts have replaced a movement, and an undo can take it off the books."""
         resets = list(self._resets_after(movement, level))
         if not resets or not movement.is_batch:
@@ -241,7 +241,7 @@ class Run:
         counted_us = max(reset.time_us or 0 for reset in resets)
         return movement.is_back_dated and movement.times_us[level] < counted_us
 
-    def _resets_after(self, movement: Movement, level: Key) -> Iterator[Reset]:
+    def _resets_after(self, movement: CommandToUndo, level: Key) -> Iterator[Reset]:
         for reset in reversed(self.resets[level]):
             if reset.read_seq <= movement.booked_seq:
                 continue

@@ -23,7 +23,7 @@ _PAUSE_US = 60 * SECOND
 """An import pauses for longer only if it is interrupted."""
 
 
-class Outline(NamedTuple):
+class BatchOutline(NamedTuple):
     """The facts by which a command is compared with a batch, without keeping its lines."""
 
     seq: int
@@ -38,7 +38,7 @@ class Outline(NamedTuple):
     has_own_notes: bool
 
     @classmethod
-    def of(cls, batch: BatchId, command: PastCommand) -> Outline:
+    def of(cls, batch: BatchId, command: PastCommand) -> BatchOutline:
         operations = command.operations
         mark = note_of_import(batch.import_id)
         return cls(
@@ -53,7 +53,7 @@ class Outline(NamedTuple):
         )
 
 
-def origin_of(command: Outline, batch: Outline) -> Literal["import", "unsure", "other"]:
+def origin_of(command: BatchOutline, batch: BatchOutline) -> Literal["import", "unsure", "other"]:
     """Judge who sent a command whose notes do not name the import, given one of the real batches.
 
     A skipped line or a resumed run can explain one oddity, so it takes two to rule the import out.

@@ -93,7 +93,7 @@ def is_generated_undo_reference(reference: str) -> bool:
 
 
 def looks_marked(note: str) -> bool:
-    """Return whether a note has the form of a mark. Only its `Sender` can confirm that.
+    """Return whether a note has the form of a mark. Only its `CommandOrigin` can confirm that.
 
     This test needs no query, so it saves looking up the sender of most bookings by hand.
     """
@@ -200,10 +200,10 @@ def batch_of(command: PastCommand) -> BatchId | None:
     return BatchId(found["import_id"], found["number"], is_marked)
 
 
-def sender_of(command: PastCommand) -> Sender:
+def sender_of(command: PastCommand) -> CommandOrigin:
     """Reduce the command to the little that is needed to read its ledger entries."""
     batch = batch_of(command)
-    return Sender(
+    return CommandOrigin(
         import_id="" if batch is None else intern(batch.import_id),
         # A share's key hides the command's own, so there the form of the note must do.
         writes_marks=command.key.startswith((ORDER_KEY, _SHARE_KEY)),
@@ -235,7 +235,7 @@ def _unkeyed_batch(operations: Sequence[PastEffect]) -> BatchId | None:
 
 
 @frozen
-class Sender:
+class CommandOrigin:
     """The origin of a command according to its key. The default is a booking by hand."""
 
     import_id: str = ""

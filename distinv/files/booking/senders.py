@@ -18,7 +18,7 @@ from distinv.api.history.reading import (
     read_command,
 )
 from distinv.files.booking.marks import (
-    Sender,
+    CommandOrigin,
     sender_of,
     undo_reference,
 )
@@ -35,12 +35,12 @@ class Senders:
 
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
-        self._known: dict[tuple[Backend, int], Sender] = {}
+        self._known: dict[tuple[Backend, int], CommandOrigin] = {}
         """The senders by cluster and seq."""
         self._misses: Counter[tuple[Backend, int]] = Counter()
         """The number of lookups that needed a query, by cluster and number of the block."""
 
-    async def of(self, entry: LedgerEntry) -> Sender:
+    async def of(self, entry: LedgerEntry) -> CommandOrigin:
         """Return the sender of an entry. Raises Unavailable if it has just been archived."""
         command = self._command_of(entry)
         if command not in self._known:
@@ -79,7 +79,7 @@ class Senders:
         return False
 
 
-async def _read_sender(backend: Backend, entry: LedgerEntry) -> Sender:
+async def _read_sender(backend: Backend, entry: LedgerEntry) -> CommandOrigin:
     command = await read_command(backend.cluster_of(entry.sku), entry.seq)
     if command is None:
         raise history_changed()

@@ -11,7 +11,7 @@ from distinv._util.messages import Message
 from distinv.errors import UnknownItem
 from distinv.files.checking.item_details import ItemDetails
 from distinv.files.checking.names import Names, Problems, creating
-from distinv.files.checking.units import Units
+from distinv.files.checking.units import UnitConverter
 from distinv.files.questions import answer, asking
 from distinv.files.reading.cell_formats import is_total
 from distinv.files.reading.import_rows import ImportRow
@@ -26,7 +26,7 @@ _SAMPLE_ROWS = 100
 
 
 def final_sum(
-    rows: Iterable[ImportRow], names: Names, last: str, details: ItemDetails, units: Units
+    rows: Iterable[ImportRow], names: Names, last: str, details: ItemDetails, units: UnitConverter
 ) -> Problems:
     """Return a problem for `last`, the last line's SKU, if it is new and holds the others' sum.
 
@@ -49,7 +49,7 @@ def final_sum(
     return {last: (UnknownItem.code, creating(text))}
 
 
-def _holds_sum(rows: Iterable[ImportRow], sku: str, terms_min: int, units: Units) -> bool:
+def _holds_sum(rows: Iterable[ImportRow], sku: str, terms_min: int, units: UnitConverter) -> bool:
     """Return whether a SKU's quantity is the sum of all other rows, and there are enough of them.
 
     Zeros prove nothing and subtotals would count twice, so both are left out.

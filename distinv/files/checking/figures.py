@@ -8,7 +8,7 @@ from decimal import Decimal
 from heapq import nlargest
 
 from distinv.files.checking.names import Names
-from distinv.files.checking.units import Units
+from distinv.files.checking.units import UnitConverter
 from distinv.inventory.protocol.outcomes import Accepted, LevelRow
 from distinv.model import LevelChange
 
@@ -29,7 +29,7 @@ def shortfall_growth(free_before: int, change: int) -> int:
 class Figures:
     """The net change of each level, and the totals of each location."""
 
-    def __init__(self, names: Names, units: Units) -> None:
+    def __init__(self, names: Names, units: UnitConverter) -> None:
         self._names = names
         self._units = units
         self._moved: defaultdict[str, dict[str, int]] = defaultdict(dict)

@@ -28,7 +28,7 @@ from distinv.errors import (
 from distinv.files.booking.tally import Tally
 from distinv.files.checking.barcodes import barcodes_in
 from distinv.files.checking.names import Names, ignoring, scan_items
-from distinv.files.checking.units import NEW_ITEM, Units
+from distinv.files.checking.units import NEW_ITEM, UnitConverter
 from distinv.files.reading.cell_formats import is_blank
 from distinv.files.reading.import_rows import ImportRow, amount_of
 from distinv.files.reading.row_reader import Row
@@ -136,7 +136,7 @@ class ItemDetails:
         if with_points:
             # A reorder point is in the unit that its item is about to have.
             items = _items_after_import(with_points, {**names.items, **new_scaled_items}, parsed)
-            units = Units(self._table, items, in_units)
+            units = UnitConverter(self._table, items, in_units)
             units.defaults_to_smallest = False
             self._read_points(with_points, units)
 
@@ -191,7 +191,7 @@ class ItemDetails:
         calls.put_item(sku, barcodes=distinct)  # Building the call validates the barcodes.
         self.barcodes[sku] = distinct
 
-    def _read_points(self, rows: Sequence[_Cells], units: Units) -> None:
+    def _read_points(self, rows: Sequence[_Cells], units: UnitConverter) -> None:
         """Collect one reorder point for each item, and report invalid or contradictory ones."""
         quantities = self._points_as_quantities(rows)
         units.infer_unit(quantities)
@@ -217,7 +217,7 @@ class ItemDetails:
                 del self._points[sku]
 
     def _points_as_quantities(self, rows: Sequence[_Cells]) -> list[ImportRow]:
-        """Return a row for each reorder point, so that `Units` converts it like a quantity."""
+        """Return a row for each reorder point, so that it is converted like a quantity."""
         quantities = []
         for cells in rows:
             try:
@@ -386,7 +386,7 @@ def _items_after_import(
     return items
 
 
-def _valid_point(row: ImportRow, units: Units) -> int:
+def _valid_point(row: ImportRow, units: UnitConverter) -> int:
     """Return a reorder point in its item's smallest unit. Raises InvalidRequest."""
     point = units.convert(row).quantity
     if point < 0:

@@ -26,7 +26,7 @@ _USUAL_SCALE = 3
 """The least scale to offer, because the next file may be more precise than the first."""
 
 
-class Units:
+class UnitConverter:
     """Converts the quantities in one file to each item's smallest unit."""
 
     def __init__(

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from distinv.api.backend import Backend
 from distinv.api.history.commands import PastCommand
-from distinv.api.history.movements import Movement
+from distinv.api.history.movements import LedgerMovement
 from distinv.api.history.originals import Originals
 from distinv.api.history.reading import is_known_whole
 from distinv.inventory.protocol.causes import RETURNED, SOLD, UNKNOWN
@@ -29,7 +29,7 @@ class AssumedSales:
         """The seqs of the followed commands that have a mark, which their reversals inherit."""
 
     async def mark(
-        self, originals: Originals, command: PastCommand, movements: list[Movement]
+        self, originals: Originals, command: PastCommand, movements: list[LedgerMovement]
     ) -> None:
         verdicts: dict[int, bool] = {}
         for movement in movements:

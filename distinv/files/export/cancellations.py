@@ -7,7 +7,7 @@ with partitions. The ledger shows them as received, but a report must take them 
 from __future__ import annotations
 
 from distinv.api.history.commands import PastCommand
-from distinv.api.history.movements import Movement
+from distinv.api.history.movements import LedgerMovement
 from distinv.api.history.names import CORRECTION, Kind
 from distinv.api.history.originals import Originals
 from distinv.files.booking.marks import sender_of
@@ -15,7 +15,7 @@ from distinv.inventory.protocol.causes import RECEIVED, SOLD
 
 
 async def count_cancellations_as_sales(
-    originals: Originals, command: PastCommand, movements: list[Movement]
+    originals: Originals, command: PastCommand, movements: list[LedgerMovement]
 ) -> None:
     """Change the cause of the received units that cancel a sale, or undo such a cancellation."""
     verdicts: dict[int, bool] = {}

@@ -20,7 +20,7 @@ from distinv.api.backend import Backend
 from distinv.api.history.commands import PastCommand
 from distinv.api.history.names import Kind
 from distinv.api.history.reading import command_pages
-from distinv.api.history.stock import OnHand, read_stock, seq_at
+from distinv.api.history.stock import PastOnHand, read_stock, seq_at
 from distinv.api.history.units import items_at
 from distinv.api.past_arguments import moment_of
 from distinv.api.reorder_points import reorder_point_pages
@@ -125,7 +125,7 @@ class ConsistentExport:
         seq = await seq_at(backend, moment_of("at", at))
         stocked: set[str] = set()
 
-        def put(levels: Iterable[OnHand]) -> None:
+        def put(levels: Iterable[PastOnHand]) -> None:
             with_stock = [level for level in levels if not level.is_empty]
             self._put_levels(with_stock)
             if self._file.for_excel:

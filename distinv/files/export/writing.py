@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from distinv._util.durable import Durability, replacement
+from distinv._util.durable import FileDurability, replacement
 from distinv._util.messages import Message
 from distinv.errors import InvalidRequest
 from distinv.files.parsing.workbook_loader import EXACT_IN_A_CELL, EXPORTED_AT
@@ -87,7 +87,7 @@ def replacing(path: Path) -> Iterator[Path]:
     if path.exists() and not path.is_file():
         # Renaming would replace a device or pipe.
         raise OSError(0, Message("it is not a regular file"))
-    with replacement(path, Durability.WHERE_POSSIBLE) as part:
+    with replacement(path, FileDurability.WHERE_POSSIBLE) as part:
         yield part
 
 

@@ -15,9 +15,9 @@ from collections import Counter
 from attrs import frozen
 
 from distinv._util.messages import Message
-from distinv.files.orders.balance import Balance
-from distinv.files.orders.ledger import OrderLedger
-from distinv.files.orders.order import ORDERED, Order, Plan
+from distinv.files.orders.balance import OrderBalance
+from distinv.files.orders.ledger import BookedOrders
+from distinv.files.orders.order import ORDERED, Order, OrderPlan
 from distinv.files.orders.quantities import by_sku
 from distinv.files.questions import answer
 from distinv.files.reading.options import ReadingOptions
@@ -28,7 +28,7 @@ _LEFT_OUT = Message("of orders that may be in the archived history")
 
 @frozen
 class ArchiveCheck:
-    ledger: OrderLedger
+    ledger: BookedOrders
     options: ReadingOptions
 
     def is_unknown(self, order: Order, *, assume_new: bool = False) -> bool:
@@ -48,7 +48,7 @@ class ArchiveCheck:
             return self._is_sale_unknown(order, booked, assume_new)
         return not assume_new and self._is_return_unknown(order, booked)
 
-    def _is_return_unknown(self, order: Order, booked: Balance) -> bool:
+    def _is_return_unknown(self, order: Order, booked: OrderBalance) -> bool:
         """Return whether a separate return, which the ledger lacks, could be in the archive.
 
         Booking it would then put the same goods back a second time.
@@ -65,7 +65,7 @@ class ArchiveCheck:
                 return True
         return False
 
-    def _is_sale_unknown(self, order: Order, booked: Balance, assume_new: bool) -> bool:
+    def _is_sale_unknown(self, order: Order, booked: OrderBalance, assume_new: bool) -> bool:
         """Return whether the archive could matter for a sold or cancelled order.
 
         An archived sale is invisible, so the import would sell it again, or fail to take it back.
@@ -97,7 +97,9 @@ class ArchiveCheck:
                 return False  # The reservation shows that nothing was shipped.
         return not assume_new
 
-    def _needs_every_parcel(self, order: Order, booked: Balance, in_ledger: Counter[str]) -> bool:
+    def _needs_every_parcel(
+        self, order: Order, booked: OrderBalance, in_ledger: Counter[str]
+    ) -> bool:
         """Return whether a further, archived parcel would add to the units to take back."""
         ordered = by_sku(order.units(*ORDERED))
         if self.options.changed_orders == "update" and in_ledger - ordered - booked.back:
@@ -120,10 +122,10 @@ class ArchiveCheck:
             reference=order.reference,
         )
 
-    def plan_unknown(self, order: Order) -> Plan:
+    def plan_unknown(self, order: Order) -> OrderPlan:
         """Ask about an order for which `is_unknown` holds, or leave it out if the user said so."""
         if self.options.archived_orders == "skip":
-            return Plan.ignoring(order, _LEFT_OUT)
+            return OrderPlan.ignoring(order, _LEFT_OUT)
         text = self._doubt_about(order)
         leave_out = Message("leave such orders out")
         if not self.is_unknown(order, assume_new=True):
@@ -133,11 +135,11 @@ class ArchiveCheck:
                     Message("book the orders that the ledger does not have"), archived_orders="new"
                 ),
             )
-            return Plan(question=Question("archived_order", "", text, answers))
+            return OrderPlan(question=Question("archived_order", "", text, answers))
         # No answer can book this order. Another option leaves it out, so that the file's new orders
         # can still be booked with `archived_orders="new"`.
         option = "changed_orders" if self.ledger.has(order.reference) else "unmatched_returns"
         if getattr(self.options, option) == "skip":
-            return Plan.ignoring(order, _LEFT_OUT)
+            return OrderPlan.ignoring(order, _LEFT_OUT)
         skip = answer(leave_out, **{option: "skip"})
-        return Plan(question=Question("archived_order", option, text, (skip,)))
+        return OrderPlan(question=Question("archived_order", option, text, (skip,)))

@@ -14,7 +14,7 @@ from attrs import Factory, define
 from distinv.files.checking.preview import Key
 from distinv.files.orders.order import Cause, TakeBack
 from distinv.files.orders.quantities import by_sku
-from distinv.files.orders.reversals import Movement, Part
+from distinv.files.orders.reversals import BookedOperation, SalePart
 from distinv.model import MAIN
 
 Coverage: TypeAlias = Literal["whole", "unsure", "near", "cut"]
@@ -28,7 +28,7 @@ Coverage: TypeAlias = Literal["whole", "unsure", "near", "cut"]
 
 
 @define
-class Balance:
+class OrderBalance:
     """The units of one order that are sold, open and back, excluding what was undone."""
 
     has_locations: bool
@@ -50,12 +50,12 @@ class Balance:
     """Units that can still be reversed, by the seq of a sale or of the undo of a return."""
     is_composed: bool = False
     """Whether the sales are known to add up, so that none of them repeats another."""
-    sold_by: list[Movement] = Factory(list)
-    returned_by: list[Movement] = Factory(list)
+    sold_by: list[BookedOperation] = Factory(list)
+    returned_by: list[BookedOperation] = Factory(list)
     sold_by_time: dict[Key, Counter[int]] = Factory(dict)
     """The sold units of each level by their time, less the receipts that have cancelled them."""
 
-    def add(self, reference: str, parts: Iterable[Part]) -> None:
+    def add(self, reference: str, parts: Iterable[SalePart]) -> None:
         """Sort the parts that are in effect into sales, amendments and returns, oldest first."""
         # Seqs of different partitions cannot be compared, so the time comes first.
         for part in sorted(parts, key=lambda part: (part.movement.time_us, part.movement.seq)):
@@ -78,7 +78,7 @@ class Balance:
                 if movement.kind == "cancellation":
                     self.cancelled.update(part.left)
 
-    def _sell(self, sale: Movement, units: Counter[Key]) -> None:
+    def _sell(self, sale: BookedOperation, units: Counter[Key]) -> None:
         """Add a sale, of which `units` have not been undone."""
         self.sales.setdefault(sale.seq, Counter()).update(units)
         self.sold_by.append(sale)

@@ -19,12 +19,12 @@ from attrs import define, frozen
 
 from distinv._util.messages import Message, join_messages
 from distinv.files.checking.preview import Key
-from distinv.files.orders.balance import Balance
+from distinv.files.orders.balance import OrderBalance
 from distinv.files.orders.days import FIXED_DATE, may_be_same_order
-from distinv.files.orders.ledger import OrderLedger
-from distinv.files.orders.order import ORDERED, Order, Plan
+from distinv.files.orders.ledger import BookedOrders
+from distinv.files.orders.order import ORDERED, Order, OrderPlan
 from distinv.files.orders.quantities import by_sku, minus_skus
-from distinv.files.orders.reversals import Movement
+from distinv.files.orders.reversals import BookedOperation
 from distinv.files.orders.verdicts import status_question
 from distinv.files.questions import answer
 from distinv.files.reading.import_rows import ImportRow
@@ -38,11 +38,11 @@ _LEVELS_SHOWN = 3
 
 
 @define
-class Comparison:
+class OrderComparison:
     """The units of an order in the file and in the ledger."""
 
     order: Order
-    booked: Balance
+    booked: OrderBalance
     ordered: Counter[Key]
     """The units that the file lists, including cancelled and returned lines."""
     kept: Counter[Key]
@@ -55,7 +55,7 @@ class Comparison:
     """The units that were cancelled earlier, but that the file lists as sold."""
 
     @classmethod
-    def of(cls, order: Order, booked: Balance) -> Comparison:
+    def of(cls, order: Order, booked: OrderBalance) -> OrderComparison:
         """Work out the differences once, for both the question about a change and its booking."""
         ordered = order.units(*ORDERED)
         kept = order.units("sold")
@@ -94,7 +94,7 @@ class Comparison:
         self.surplus = Counter()
 
 
-def _reinstated(order: Order, booked: Balance, sold: Counter[Key]) -> Counter[Key]:
+def _reinstated(order: Order, booked: OrderBalance, sold: Counter[Key]) -> Counter[Key]:
     """Return the units that were cancelled earlier, but that the file lists as sold.
 
     They need a question, because an export from before the cancellation looks just the same.
@@ -117,19 +117,21 @@ class _Difference(NamedTuple):
 class ChangeCheck:
     """Keeps a changed order from being booked until the user has said how to treat it."""
 
-    ledger: OrderLedger
+    ledger: BookedOrders
     table: Table
 
-    def objection(self, comparison: Comparison) -> Plan | None:
+    def objection(self, comparison: OrderComparison) -> OrderPlan | None:
         """Return a plan that asks about a changed order or leaves it out, or None to book it."""
         difference = self._difference(comparison)
         if difference is None:
             return None
         choice = self.table.options.changed_orders
         if choice == "skip":
-            return Plan.ignoring(comparison.order, _LEFT_OUT)
+            return OrderPlan.ignoring(comparison.order, _LEFT_OUT)
         if choice != "update":
-            return Plan(question=self._question(difference, may_add=comparison.may_be_other_part))
+            return OrderPlan(
+                question=self._question(difference, may_add=comparison.may_be_other_part)
+            )
         # An import never changes a reservation, which would later ship the excess.
         if comparison.kept and comparison.booked.open - by_sku(comparison.unsold):
             text = Message(
@@ -137,10 +139,10 @@ class ChangeCheck:
                 "release its reservation",
                 reference=comparison.order.reference,
             )
-            return Plan(question=Question("changed_order", "", text, (_LEAVE,)))
+            return OrderPlan(question=Question("changed_order", "", text, (_LEAVE,)))
         return None
 
-    def _difference(self, comparison: Comparison) -> _Difference | None:
+    def _difference(self, comparison: OrderComparison) -> _Difference | None:
         """Describe the most important way in which the booked order differs from the file."""
         order = comparison.order
         if comparison.reinstated:
@@ -165,7 +167,7 @@ class ChangeCheck:
             text = _other_sale(comparison) or self._doubt_about_new_sale(comparison)
         return None if text is None else _Difference(text)
 
-    def _doubt_about_new_sale(self, comparison: Comparison) -> Message | None:
+    def _doubt_about_new_sale(self, comparison: OrderComparison) -> Message | None:
         """Say why an order without a sale in the ledger may still not be new.
 
         The file may predate a cancellation, or a spreadsheet may have turned order `0017` into
@@ -191,7 +193,7 @@ class ChangeCheck:
                 )
         return None
 
-    def _is_other_day(self, order: Order, booked: Balance) -> bool:
+    def _is_other_day(self, order: Order, booked: OrderBalance) -> bool:
         """Return whether no date in the file fits a booked one, as when receipt numbers restart."""
         date_heading = heading_of(self.table.heading_for("date"))
         is_order_date = self.table.layout.grouped or bool(FIXED_DATE.fullmatch(date_heading))
@@ -239,7 +241,7 @@ class ChangeCheck:
         return Question("changed_order", "", difference.text, tuple(answers))
 
 
-def _booked_days(movements: Sequence[Movement], rows: Sequence[ImportRow]) -> set[str]:
+def _booked_days(movements: Sequence[BookedOperation], rows: Sequence[ImportRow]) -> set[str]:
     """Return the days with which to compare the rows. An undated sale has "", which fits any."""
     notes = {row.about.note for row in rows}
     days = set()
@@ -252,7 +254,7 @@ def _booked_days(movements: Sequence[Movement], rows: Sequence[ImportRow]) -> se
     return days
 
 
-def _other_sale(comparison: Comparison) -> Message | None:
+def _other_sale(comparison: OrderComparison) -> Message | None:
     """Say how the order's booked sale or reservation differs in its lines or its time."""
     reference = comparison.order.reference
     if comparison.booked.open and comparison.has_other_lines:
@@ -276,7 +278,7 @@ def _other_sale(comparison: Comparison) -> Message | None:
     return None
 
 
-def _other_return(comparison: Comparison) -> Message | None:
+def _other_return(comparison: OrderComparison) -> Message | None:
     """Say how a return differs from one that is booked under the same reference.
 
     The second return may or may not include the first, so neither reading is safe.
@@ -304,7 +306,7 @@ def _other_return(comparison: Comparison) -> Message | None:
     )
 
 
-def _is_other_time(order: Order, booked: Sequence[Movement]) -> bool:
+def _is_other_time(order: Order, booked: Sequence[BookedOperation]) -> bool:
     """Return whether no booked movement fits the order's time. A missing time fits any other.
 
     Equal lines at another time may be a second sale with a reused number, and not a repetition.
@@ -317,7 +319,7 @@ def _is_other_time(order: Order, booked: Sequence[Movement]) -> bool:
     return None not in times_us and order.occurred_us not in times_us | other_times_us
 
 
-def contradiction(comparison: Comparison) -> Question | None:
+def contradiction(comparison: OrderComparison) -> Question | None:
     """Ask about a booked sale or return that, according to the file, did not take place.
 
     A status such as "failed" does not say where the goods are, so nothing is reversed unasked.

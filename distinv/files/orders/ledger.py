@@ -29,16 +29,16 @@ from distinv.api.history.reading import (
 )
 from distinv.files.booking.marks import (
     ORDER_KEY,
-    Sender,
+    CommandOrigin,
     looks_marked,
     sender_of,
     undo_reference,
 )
 from distinv.files.booking.senders import Senders
 from distinv.files.checking.preview import Key
-from distinv.files.orders.balance import Balance, Coverage
-from distinv.files.orders.move import Move
-from distinv.files.orders.reversals import Chains, DatedLine, Movement, MovementKind
+from distinv.files.orders.balance import Coverage, OrderBalance
+from distinv.files.orders.move import InitialMove
+from distinv.files.orders.reversals import BookedOperation, Chains, DatedLine, MovementKind
 from distinv.inventory.protocol.commands import Metadata
 from distinv.inventory.protocol.reasons import RETURNED, meaning_of
 from distinv.inventory.protocol.rules import LIMITS, is_text
@@ -75,7 +75,7 @@ class _NumberForm(NamedTuple):
     suffix: str
 
 
-class OrderLedger:
+class BookedOrders:
     """The booked movements of a file's orders.
 
     A ledger entry does not say which command a reversal reverses, so reversals are also read from
@@ -86,7 +86,7 @@ class OrderLedger:
         self._backend = backend
         self._has_locations = has_locations
         """Whether the file names locations."""
-        self._entries: dict[str, list[Movement]] = {}
+        self._entries: dict[str, list[BookedOperation]] = {}
         """The sales, returns and reversals under each reference, the oldest first."""
         self._chains = Chains()
         self._senders = Senders(backend)
@@ -101,7 +101,7 @@ class OrderLedger:
         self._archived_to = 0
         self._begins_us: int | None = None
         """Time of the oldest entry that is not archived, if known."""
-        self.move: Move | None = None
+        self.move: InitialMove | None = None
         """The move that left the older ledger behind, unless an archive hides even more."""
         self.reservations: dict[str, dict[int, Reservation]] = {}
         """The open reservations of each order. If there is an archive, also the ended ones."""
@@ -123,7 +123,7 @@ class OrderLedger:
             spellings = [other for reference in references for other in self._spelled(reference)]
             references = {*references, *spellings}
         elif not self.has_archive:
-            self.move = await Move.find(backend, oldest)
+            self.move = await InitialMove.find(backend, oldest)
             if self.move is not None:
                 self._begins_us = self.move.time_us
         # In this sequence, a reservation that is fulfilled meanwhile is not missed by both.
@@ -266,10 +266,10 @@ class OrderLedger:
             return looks_marked(entry.note)
         return entry.kind in SALE_ENTRY_KINDS or entry.kind in ("receive", "adjust")
 
-    async def _sender_of(self, entry: LedgerEntry) -> Sender:
+    async def _sender_of(self, entry: LedgerEntry) -> CommandOrigin:
         """Find out whether an import has sent an entry, and remember to look for its undo."""
         if not self._needs_sender(entry):
-            return Sender()
+            return CommandOrigin()
         sender = await self._senders.of(entry)
         self._imports.add(sender.import_id)
         return sender
@@ -334,7 +334,7 @@ class OrderLedger:
 
     def _add_command(self, seq: int, command: PastCommand | None) -> None:
         chains = self._chains
-        movements: list[Movement] = []
+        movements: list[BookedOperation] = []
         chains.commands[seq] = movements
         if command is not None:
             sender = sender_of(command)
@@ -370,7 +370,7 @@ class OrderLedger:
         spellings = [form.prefix + digits.zfill(form.width) + form.suffix for form in self._forms]
         return [spelling for spelling in spellings if spelling != reference]
 
-    def only_movement(self, reference: str) -> Movement | None:
+    def only_movement(self, reference: str) -> BookedOperation | None:
         """Return an order's movement if it has exactly one, of which nothing was reversed.
 
         Such an order can be compared with the file directly, without the cost of a balance.
@@ -412,9 +412,9 @@ class OrderLedger:
                     undo_seqs.append(reversal.seq)
         return order_key(reference, [*stamps, *sorted(undo_seqs)])
 
-    def balance(self, reference: str) -> Balance:
+    def balance(self, reference: str) -> OrderBalance:
         """Compute an order's balance from what has been loaded. The caller may change it."""
-        balance = Balance(self._has_locations, self._coverage(reference))
+        balance = OrderBalance(self._has_locations, self._coverage(reference))
         balance.add(reference, self._chains.parts_of(reference, self._entries.get(reference, [])))
         for reservation in self.reservations.get(reference, {}).values():
             if reservation.state in _OPEN:
@@ -444,7 +444,7 @@ class OrderLedger:
             return "near"
         return "unsure"
 
-    def _has_archived_sale(self, reference: str, sales: list[Movement]) -> bool:
+    def _has_archived_sale(self, reference: str, sales: list[BookedOperation]) -> bool:
         """Return whether there is proof of a sale besides the `sales` that the ledger has."""
         sold = sum([sale.outgoing for sale in sales], Counter[Key]())
         if self._fulfilled(reference) - sold:
@@ -477,14 +477,14 @@ def _metadata_of(entry: LedgerEntry) -> Metadata:
     return Metadata(entry.reason, entry.reference or "", entry.note or "", occurred_us)
 
 
-def _continues_sale(entry: LedgerEntry, movement: Movement) -> bool:
+def _continues_sale(entry: LedgerEntry, movement: BookedOperation) -> bool:
     """Return whether an entry is a further line of a sale. Partitions can have equal seqs."""
     if entry.kind not in SALE_ENTRY_KINDS or movement.kind != "sale":
         return False
     return entry.seq == movement.seq and time_us_of(entry.at) == movement.time_us
 
 
-def _sales_and_reversals(command: PastCommand, sender: Sender) -> Iterable[Movement]:
+def _sales_and_reversals(command: PastCommand, sender: CommandOrigin) -> Iterable[BookedOperation]:
     """Yield a movement for each operation of a command that sells or reverses goods."""
     for effect, restores in command.effects_with_restoring():
         # A reversal without lines only restates the totals of a restored command.
@@ -504,8 +504,8 @@ def _sales_and_reversals(command: PastCommand, sender: Sender) -> Iterable[Movem
 
 
 def _movement(
-    seq: int, time_us: int, about: Metadata, sender: Sender, *, is_sale: bool
-) -> Movement:
+    seq: int, time_us: int, about: Metadata, sender: CommandOrigin, *, is_sale: bool
+) -> BookedOperation:
     """Classify an operation, and return its movement without any lines yet.
 
     The kind matters if a file lists the order as sold: undone units are sold again, cancelled ones
@@ -521,7 +521,7 @@ def _movement(
         kind = "cancellation"
     else:
         kind = "return"
-    return Movement(
+    return BookedOperation(
         seq,
         time_us,
         kind,

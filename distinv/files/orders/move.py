@@ -85,7 +85,7 @@ class _Run:
         return self._usual_step <= _STEP_MAX
 
 
-class Move:
+class InitialMove:
     """The move with which a partitioned inventory began."""
 
     def __init__(self, time_us: int) -> None:
@@ -94,7 +94,7 @@ class Move:
         """The positions that have been booked, by series and import id."""
 
     @classmethod
-    async def find(cls, backend: Backend, oldest: Page[LedgerEntry]) -> Move | None:
+    async def find(cls, backend: Backend, oldest: Page[LedgerEntry]) -> InitialMove | None:
         """Return the move that booked the first entry, if any. Pass the ledger's first page."""
         if not oldest and oldest.next is not None and await was_moved(backend):
             oldest = await end_of_ledger(backend, newest=False)

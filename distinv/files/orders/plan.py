@@ -18,10 +18,10 @@ from msgspec.structs import replace
 from distinv._util.messages import Message
 from distinv.files.checking.preview import Key
 from distinv.files.orders.archive import ArchiveCheck
-from distinv.files.orders.balance import Balance
-from distinv.files.orders.changes import ChangeCheck, Comparison, contradiction
-from distinv.files.orders.ledger import OrderLedger
-from distinv.files.orders.order import ORDERED, PLANNED_SEQ, UNSOLD, Order, Plan, TakeBack
+from distinv.files.orders.balance import OrderBalance
+from distinv.files.orders.changes import ChangeCheck, OrderComparison, contradiction
+from distinv.files.orders.ledger import BookedOrders
+from distinv.files.orders.order import ORDERED, PLANNED_SEQ, UNSOLD, Order, OrderPlan, TakeBack
 from distinv.files.orders.quantities import by_sku, minus_skus, units_of
 from distinv.files.orders.verdicts import Role
 from distinv.files.questions import answer
@@ -35,7 +35,7 @@ _UNMATCHED = Message("of returns whose sale was not found")
 class Planner:
     """Plans orders from the entries that `ledger` has loaded. It does no I/O."""
 
-    def __init__(self, ledger: OrderLedger, table: Table) -> None:
+    def __init__(self, ledger: BookedOrders, table: Table) -> None:
         self._ledger = ledger
         self._options = table.options
         self._archive = ArchiveCheck(ledger, table.options)
@@ -93,7 +93,7 @@ class Planner:
             return True  # The user has stated that the archive has no sale either.
         return not self._archive.is_unknown(order)
 
-    def shortcut(self, order: Order) -> Plan | None:
+    def shortcut(self, order: Order) -> OrderPlan | None:
         """Quickly plan a plain sale that is new, or is booked exactly as listed.
 
         Most orders are of these two kinds. Return None for any other, which needs `plan`.
@@ -109,12 +109,12 @@ class Planner:
                 return None
             if sale.occurred_us != order.occurred_us or sale.day != rows[0].day:
                 return None
-            return Plan()
+            return OrderPlan()
         if self._archive.is_unknown(order):
             return None
-        return Plan(sale=rows)
+        return OrderPlan(sale=rows)
 
-    def plan(self, order: Order, balances: dict[str, Balance]) -> Plan:
+    def plan(self, order: Order, balances: dict[str, OrderBalance]) -> OrderPlan:
         """Plan an order, unless it needs an answer or is to be left out.
 
         `balances` caches the ledger by reference. It is updated as if the plan were applied, so
@@ -125,19 +125,19 @@ class Planner:
                 balances[reference] = self._ledger.balance(reference)
         if self._archive.is_unknown(order):
             return self._archive.plan_unknown(order)
-        comparison = Comparison.of(order, balances[order.reference])
+        comparison = OrderComparison.of(order, balances[order.reference])
         if self._options.changed_orders == "add" and comparison.may_be_other_part:
             comparison.disregard_unlisted()
         elif objection := self._changes.objection(comparison):
             return objection
         if question := contradiction(comparison):
-            return Plan(question=question)
+            return OrderPlan(question=question)
         plan = _plan_sale(comparison)
         self._plan_goods_back(plan, comparison, balances)
         return plan
 
     def _plan_goods_back(
-        self, plan: Plan, comparison: Comparison, balances: dict[str, Balance]
+        self, plan: OrderPlan, comparison: OrderComparison, balances: dict[str, OrderBalance]
     ) -> None:
         """Add the cancellations and returns that the ledger lacks to the plan of a sale."""
         order = comparison.order
@@ -165,7 +165,12 @@ class Planner:
                 booked.back[back.sku] += back.quantity
 
     def _plan_return(
-        self, plan: Plan, order: Order, row: ImportRow, wanted: int, balances: dict[str, Balance]
+        self,
+        plan: OrderPlan,
+        order: Order,
+        row: ImportRow,
+        wanted: int,
+        balances: dict[str, OrderBalance],
     ) -> None:
         """Take `wanted` units of a return from its own order, and then from the sale it names."""
         sale = order.sale_of(row)
@@ -200,11 +205,11 @@ def _undated(row: ImportRow) -> ImportRow:
     return replace(row, about=replace(row.about, occurred=None))
 
 
-def _plan_sale(comparison: Comparison) -> Plan:
+def _plan_sale(comparison: OrderComparison) -> OrderPlan:
     """Plan to sell the missing units and to take back the surplus, and update the balance."""
     order = comparison.order
     booked = comparison.booked
-    plan = Plan(is_amendment=bool(booked.sales or booked.open))
+    plan = OrderPlan(is_amendment=bool(booked.sales or booked.open))
     plan.back = booked.take_all(comparison.surplus, "amended")
     due = minus_skus(comparison.unsold, booked.open)  # Open reservations will sell their units.
     plan.sale = list(_limited(order.of("sold"), due))
@@ -236,7 +241,7 @@ def _unsold_lines(order: Order, sold: Counter[str]) -> dict[int, str]:
 
 
 def _take_back_by_status(
-    order: Order, booked: Balance, no_longer_sold: Counter[Key]
+    order: Order, booked: OrderBalance, no_longer_sold: Counter[Key]
 ) -> list[TakeBack]:
     """Take back the sold units of returned and cancelled lines, unless they are already back."""
     missing = minus_skus(no_longer_sold, booked.back)
@@ -250,7 +255,7 @@ def _take_back_by_status(
 
 
 def _due_returns(
-    comparison: Comparison, sold: Counter[str], back_by_status: Counter[str]
+    comparison: OrderComparison, sold: Counter[str], back_by_status: Counter[str]
 ) -> Counter[str]:
     """Return the units of the order's return lines that still have to be booked.
 

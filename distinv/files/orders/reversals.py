@@ -26,7 +26,7 @@ class DatedLine(NamedTuple):
 
 
 @define(eq=False)
-class Movement:
+class BookedOperation:
     """The changes of stock that one operation has booked."""
 
     seq: int
@@ -76,26 +76,26 @@ class Movement:
         return deltas
 
 
-Unclaimed: TypeAlias = dict[Movement, Counter[Key]]
+Unclaimed: TypeAlias = dict[BookedOperation, Counter[Key]]
 """The changes of each reversal that no part accounts for yet."""
 
 
 @define(eq=False)
-class Part:
+class SalePart:
     """The units of a movement that concern one sale."""
 
-    movement: Movement
+    movement: BookedOperation
     is_out: bool
     """Whether the units left the stock."""
     units: Counter[Key]
-    parent: Part | None = None
+    parent: SalePart | None = None
     """The part that this one reverses."""
     restores: bool = False
     """Whether this part only cancels its parent, and so does not count as a movement itself."""
     left: Counter[Key] = Factory(lambda self: self.units.copy(), takes_self=True)
     """The units that are not reversed."""
 
-    def reverse(self, reversal: Movement, unclaimed: Counter[Key]) -> Part:
+    def reverse(self, reversal: BookedOperation, unclaimed: Counter[Key]) -> SalePart:
         """Apply a reversal to this part, and return the matching part of the reversal."""
         units = self._claim(unclaimed, self._affected_by(reversal))
         moved_nothing = not any(reversal.deltas.values())
@@ -109,11 +109,11 @@ class Part:
         is_by_importer = bool(reversal.import_id) or reversal.kind == "undo"
         restores = reversal.restores and not (self.is_out and is_by_importer)
         self.left -= units
-        part = Part(reversal, not self.is_out, units, self, restores)
+        part = SalePart(reversal, not self.is_out, units, self, restores)
         part._restore_ancestors()
         return part
 
-    def _affected_by(self, reversal: Movement) -> Counter[Key]:
+    def _affected_by(self, reversal: BookedOperation) -> Counter[Key]:
         """Return the most units that a reversal can have taken from each level of this part.
 
         Its changes show where the goods went. Only its totals show where they were sold.
@@ -165,15 +165,15 @@ class Part:
 class Chains:
     """The commands that have been read from the history, linked by what they reverse."""
 
-    commands: dict[int, list[Movement]] = Factory(dict)
+    commands: dict[int, list[BookedOperation]] = Factory(dict)
     """The sales and reversals of each command, by its seq."""
-    reversals: dict[int, list[Movement]] = Factory(dict)
+    reversals: dict[int, list[BookedOperation]] = Factory(dict)
     """The reversals among them, by the seq that they reverse."""
     undone_imports: set[str] = Factory(set)
 
-    def parts_of(self, reference: str, movements: Sequence[Movement]) -> list[Part]:
+    def parts_of(self, reference: str, movements: Sequence[BookedOperation]) -> list[SalePart]:
         """Return the parts that are in effect, given the movements under an order's reference."""
-        parts: list[Part] = []
+        parts: list[SalePart] = []
         unclaimed: Unclaimed = {}
         for movement in movements:
             if movement in unclaimed:
@@ -191,9 +191,11 @@ class Chains:
                 parts += self._follow(movement, reference, unclaimed)
         return parts
 
-    def _follow(self, first: Movement, reference: str, unclaimed: Unclaimed) -> list[Part]:
+    def _follow(
+        self, first: BookedOperation, reference: str, unclaimed: Unclaimed
+    ) -> list[SalePart]:
         """Apply all later reversals to a movement of an order, and return the parts in effect."""
-        root = Part(first, bool(first.outgoing), first.outgoing or first.incoming)
+        root = SalePart(first, bool(first.outgoing), first.outgoing or first.incoming)
         parts = [root]
         for reversal in self._reversals_from(first):
             for part in parts.copy():
@@ -210,7 +212,7 @@ class Chains:
             _remove_undone(root, parts)
         return [part for part in parts if part.units]
 
-    def _reversals_from(self, first: Movement) -> list[Movement]:
+    def _reversals_from(self, first: BookedOperation) -> list[BookedOperation]:
         """Return the reversals of a movement, their reversals and so on, the oldest first.
 
         A return can itself be reversed, so only the whole chain shows which goods are still out.
@@ -220,7 +222,7 @@ class Chains:
             found += [later for later in self.reversals.get(reversal.seq, ()) if later not in found]
         return sorted(found, key=lambda reversal: reversal.seq)
 
-    def _is_for_another(self, reversal: Movement, part: Part, reference: str) -> bool:
+    def _is_for_another(self, reversal: BookedOperation, part: SalePart, reference: str) -> bool:
         """Return whether a reversal concerns another order that shares a command with a part.
 
         A reversal names only the command, so its reference must tell the orders apart.
@@ -237,7 +239,7 @@ class Chains:
         return any(movement.reference == reversal.reference for movement in with_same_goods)
 
 
-def _remove_undone(sale: Part, chain: Sequence[Part]) -> None:
+def _remove_undone(sale: SalePart, chain: Sequence[SalePart]) -> None:
     """Remove the items that an undo has taken back from a sale, along with their returns.
 
     The next import then sells them as new, instead of taking them for returned.
@@ -253,7 +255,7 @@ def _remove_undone(sale: Part, chain: Sequence[Part]) -> None:
         part.left = part.left - void
 
 
-def _undone_skus(sale: Part, back: Sequence[Part]) -> set[str]:
+def _undone_skus(sale: SalePart, back: Sequence[SalePart]) -> set[str]:
     """Return the items of a sale that count as undone, given the parts that took goods back."""
     undone: set[str] = set()
     all_back: Counter[Key] = Counter()

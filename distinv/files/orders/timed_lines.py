@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 
-from distinv.files.orders.ledger import OrderLedger
-from distinv.files.orders.order import PLANNED_SEQ, Order, Plan, TakeBack, earliest_time
+from distinv.files.orders.ledger import BookedOrders
+from distinv.files.orders.order import PLANNED_SEQ, Order, OrderPlan, TakeBack, earliest_time
 from distinv.files.timing.included import TimedLine, dated_lines
 
 
 def dated_order_lines(
-    planned: Iterable[tuple[Order, Plan]], plain_sales: Iterable[Order]
+    planned: Iterable[tuple[Order, OrderPlan]], plain_sales: Iterable[Order]
 ) -> Iterator[TimedLine]:
     """Yield the sales and returns that will be booked with a time."""
     for _, plan in planned:
@@ -23,7 +23,9 @@ def dated_order_lines(
         yield from dated_lines(rows, earliest_time(rows))
 
 
-def undated_returns(planned: Sequence[tuple[Order, Plan]], ledger: OrderLedger) -> list[TimedLine]:
+def undated_returns(
+    planned: Sequence[tuple[Order, OrderPlan]], ledger: BookedOrders
+) -> list[TimedLine]:
     """Return the returns that will be booked as of now, if their sales have an earlier time."""
     new_sales_us = {order.reference: earliest_time(plan.sale) for order, plan in planned}
     lines = []
@@ -43,7 +45,9 @@ def undated_returns(planned: Sequence[tuple[Order, Plan]], ledger: OrderLedger) 
     return lines
 
 
-def cancellations(planned: Sequence[tuple[Order, Plan]], ledger: OrderLedger) -> list[TimedLine]:
+def cancellations(
+    planned: Sequence[tuple[Order, OrderPlan]], ledger: BookedOrders
+) -> list[TimedLine]:
     """Return the lines that cancel or reduce a booked sale, each with the time of that sale."""
     lines = []
     for order, plan in planned:
@@ -66,7 +70,7 @@ def _is_undated_return(back: TakeBack) -> bool:
     return back.row.about.occurred is None
 
 
-def _first_sale_us(ledger: OrderLedger, reference: str) -> int | None:
+def _first_sale_us(ledger: BookedOrders, reference: str) -> int | None:
     """Return the time of an order for a return that reverses no sale, as after an undo."""
     sales = ledger.balance(reference).sold_by
     return min([sale.occurred_us or sale.time_us for sale in sales], default=None)

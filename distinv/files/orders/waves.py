@@ -15,7 +15,7 @@ from distinv.errors import NotFound
 from distinv.files.booking.importing import in_parts
 from distinv.files.checking.figures import free_units
 from distinv.files.checking.preview import sum_by_level
-from distinv.files.orders.order import Order, Plan
+from distinv.files.orders.order import Order, OrderPlan
 from distinv.inventory.protocol.rules import LIMITS
 
 
@@ -24,7 +24,7 @@ def references_of(order: Order) -> list[str]:
     return [order.reference, *order.sales_named()]
 
 
-async def scarce_skus(backend: Backend, plans: Sequence[Plan]) -> set[str]:
+async def scarce_skus(backend: Backend, plans: Sequence[OrderPlan]) -> set[str]:
     """Return the items whose sales may depend on the goods that these plans take back."""
     returned = {back.sku for plan in plans for back in plan.back}
     needed = sum_by_level([row for plan in plans for row in plan.sale if row.sku in returned])
@@ -40,7 +40,7 @@ async def scarce_skus(backend: Backend, plans: Sequence[Plan]) -> set[str]:
     return scarce
 
 
-def in_waves(planned: Sequence[tuple[Order, Plan]], scarce: Set[str]) -> list[list[Order]]:
+def in_waves(planned: Sequence[tuple[Order, OrderPlan]], scarce: Set[str]) -> list[list[Order]]:
     """Put each order into the earliest wave that follows all that it depends on."""
     waves: list[list[Order]] = []
     earliest_by_reference: Counter[str] = Counter()

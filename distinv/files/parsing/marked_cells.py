@@ -26,7 +26,7 @@ DETAILS = ("name", "barcode", "reorder_point")
 """Columns that `item_details` judges later. In a stock file they matter only for new items."""
 
 
-class Unreadable(str):
+class UnreadableCell(str):
     """A cell whose value is unknown. The text is what a spreadsheet would show."""
 
     problem: str
@@ -56,15 +56,15 @@ class Merged(str):
 
 
 @lru_cache(64)  # A whole column often holds the same error.
-def error_cell(text: str) -> Unreadable:
+def error_cell(text: str) -> UnreadableCell:
     """Return the mark for a spreadsheet error, such as `#REF!`."""
     problem = Message(
         "holds the spreadsheet error {text:.20}; correct the formula or enter the value", text=text
     )
-    return Unreadable(text, problem)
+    return UnreadableCell(text, problem)
 
 
-def long_number(number: float) -> Unreadable:
+def long_number(number: float) -> UnreadableCell:
     """Return the mark for a number, typically a long code, whose last digits have been lost."""
     text = f"{number:.14E}"
     problem = Message(
@@ -72,17 +72,17 @@ def long_number(number: float) -> Unreadable:
         "format the column as text, and enter the values again",
         text=text,
     )
-    return Unreadable(text, problem)
+    return UnreadableCell(text, problem)
 
 
-UNSAVED_FORMULA = Unreadable(
+UNSAVED_FORMULA = UnreadableCell(
     "#N/A",
     Message(
         "holds a formula that has not been calculated; open the file in a spreadsheet program, "
         "recalculate it and save it"
     ),
 )
-_SHARED_NUMBER = Unreadable(
+_SHARED_NUMBER = UnreadableCell(
     "#N/A",
     Message(
         "is part of a merged cell, so it is unclear which line or column the number belongs to; "
@@ -118,10 +118,10 @@ def settle(
     if all(cell == "" for cell in own_cells):
         return [], ""
     plain: list[Any] = []
-    unknown: dict[int, Unreadable] = {}
+    unknown: dict[int, UnreadableCell] = {}
     for column, cell in enumerate(cells):
         value = _value_of(cell, used.get(column), amount, is_literal=is_literal)
-        if type(value) is Unreadable:
+        if type(value) is UnreadableCell:
             if column in used:
                 unknown[column] = value
             value = ""
@@ -134,19 +134,19 @@ def settle(
 
 
 def _value_of(cell: Any, role: str | None, amount: str, *, is_literal: bool) -> Any:
-    """Return what a cell means in a column with this role: a plain value, or an `Unreadable`."""
+    """Return what a cell means in a column with this role: a plain value or an `UnreadableCell`."""
     if type(cell) is Merged:
         cell = _uncovered(cell, is_quantity=role in (amount, *_QUANTITIES))
     if type(cell) is str and cell in ERRORS and not is_literal:
         cell = error_cell(cell)
-    if type(cell) is Unreadable and amount and role in DETAILS:
+    if type(cell) is UnreadableCell and amount and role in DETAILS:
         return str(cell)  # A broken name or barcode must not cost the line its quantity.
     return cell
 
 
 def _books_nothing(
     filled: Mapping[int, Any],
-    unknown: Mapping[int, Unreadable],
+    unknown: Mapping[int, UnreadableCell],
     used: Mapping[int, str],
     amount: str,
 ) -> bool:
@@ -166,7 +166,7 @@ def _books_nothing(
     return "sku" not in stated_roles
 
 
-def _first_problem(unknown: Mapping[int, Unreadable], headings: Sequence[str]) -> str:
+def _first_problem(unknown: Mapping[int, UnreadableCell], headings: Sequence[str]) -> str:
     """Return the error message for the leftmost unknown cell, or "" if there is none."""
     if not unknown:
         return ""

@@ -22,7 +22,7 @@ from zipfile import BadZipFile, ZipFile
 
 from distinv._util.messages import Message, text_of
 from distinv.errors import InvalidRequest
-from distinv.files.parsing.marked_cells import ERRORS, Merged, Unreadable, long_number
+from distinv.files.parsing.marked_cells import ERRORS, Merged, UnreadableCell, long_number
 from distinv.files.parsing.sheet_marks.marks import Marks
 from distinv.files.parsing.sheet_marks.reader import marks_reader
 
@@ -219,7 +219,7 @@ def _rows(sheet: Any, marks: Marks, *, is_export: bool) -> Iterator[SheetRow]:
         cells = [shared(value) if type(value) is str else _cell(value) for value in values]
         marker.mark_unreadable(row, cells)
         is_merged = marker.mark_merged(row, cells)
-        is_marked = is_merged or Unreadable in map(type, cells) or not ERRORS.isdisjoint(cells)
+        is_marked = is_merged or UnreadableCell in map(type, cells) or not ERRORS.isdisjoint(cells)
         yield row + 1, cells, is_export, is_marked, marker.is_hidden(row)
 
 

@@ -29,7 +29,7 @@ from distinv.layout import Layout
 from distinv.model import MAIN
 
 if TYPE_CHECKING:
-    from distinv.files.suggesting.draft import Draft
+    from distinv.files.suggesting.draft import LayoutDraft
 
 
 @frozen(kw_only=True)
@@ -44,7 +44,7 @@ class Match:
     """The reason why the layout must not be used without a person, if there is one."""
 
 
-def exact_match(path: Path, draft: Draft) -> Match:
+def exact_match(path: Path, draft: LayoutDraft) -> Match:
     """Load the layout that was confirmed for the draft's headings. Raises InvalidRequest."""
     layout = Layout.load(path)
     if layout.sheet != draft.layout.sheet or layout.is_decision("sheet"):
@@ -61,7 +61,7 @@ def exact_match(path: Path, draft: Draft) -> Match:
     return Match(path=path, layout=layout, is_exact=True, doubt=_doubt_of_origin(layout, draft))
 
 
-def nearest_match(layouts: Mapping[Path, Layout], draft: Draft) -> Match | None:
+def nearest_match(layouts: Mapping[Path, Layout], draft: LayoutDraft) -> Match | None:
     """Return the confirmed layout whose headings most resemble the draft's, if any concerns it."""
     nearest = _most_similar(layouts, draft)
     if not nearest:
@@ -90,7 +90,7 @@ def nearest_match(layouts: Mapping[Path, Layout], draft: Draft) -> Match | None:
     return Match(path=path, layout=layout, is_exact=False, doubt=_doubt_of_origin(saved, draft))
 
 
-def _most_similar(layouts: Mapping[Path, Layout], draft: Draft) -> list[Path]:
+def _most_similar(layouts: Mapping[Path, Layout], draft: LayoutDraft) -> list[Path]:
     """Return the paths of the layouts that tie for the greatest similarity, unless that is 0."""
     shares = {path: similarity(layout, draft.layout) for path, layout in layouts.items()}
     best_share = max(shares.values(), default=0)
@@ -99,7 +99,7 @@ def _most_similar(layouts: Mapping[Path, Layout], draft: Draft) -> list[Path]:
     return [path for path, share in shares.items() if share == best_share]
 
 
-def _adapted(saved: Layout, draft: Draft) -> Layout:
+def _adapted(saved: Layout, draft: LayoutDraft) -> Layout:
     """Carry a confirmed layout over to the draft's headings, if that needs no decision."""
     has_conflict = disputed_columns(saved, draft.layout) or lost_columns(saved, draft.layout)
     if has_conflict or draft.questions:
@@ -107,7 +107,7 @@ def _adapted(saved: Layout, draft: Draft) -> Layout:
     return carried_over(saved, draft.layout, saved.columns)
 
 
-def _corrected_guesses(saved: Layout, draft: Draft) -> list[str]:
+def _corrected_guesses(saved: Layout, draft: LayoutDraft) -> list[str]:
     """Return the columns that the draft would book, but that a person gave another role.
 
     Guessing again would undo the correction, for example by adding a `Qty` that must be subtracted.
@@ -122,7 +122,7 @@ def _corrected_guesses(saved: Layout, draft: Draft) -> list[str]:
     return corrected
 
 
-def _doubt_of_origin(layout: Layout, draft: Draft) -> str:
+def _doubt_of_origin(layout: Layout, draft: LayoutDraft) -> str:
     """Return why headings cannot show that the layout is meant for this file, or else "".
 
     Two branches send the same headings, and all files without headings look alike.
@@ -142,7 +142,7 @@ def _doubt_of_origin(layout: Layout, draft: Draft) -> str:
     )
 
 
-def _reads_heading_with_location(layout: Layout, draft: Draft) -> bool:
+def _reads_heading_with_location(layout: Layout, draft: LayoutDraft) -> bool:
     """Return whether the stock is under a heading like `In stock [Harbour]`, unique to a branch."""
     for label, role in roles_in(draft.layout, layout.columns).items():
         if role.startswith("on_hand") and "@" in draft.layout.columns[label]:

@@ -22,7 +22,7 @@ from distinv.layout import IGNORE, Layout
 from distinv.model import MAIN, Answer, Question
 
 if TYPE_CHECKING:
-    from distinv.files.suggesting.draft import Draft
+    from distinv.files.suggesting.draft import LayoutDraft
 
 _REOPENING = {"kind", "encoding", "separator", "sheet"}
 """Options that change a file's headings or their possible roles."""
@@ -35,7 +35,7 @@ def combined(earlier: Mapping[str, Any], later: Mapping[str, Any]) -> dict[str, 
     return Answer("", later).added_to(earlier)
 
 
-def draft_of(file: Path, locations: Sequence[str], options: Mapping[str, Any]) -> Draft:
+def draft_of(file: Path, locations: Sequence[str], options: Mapping[str, Any]) -> LayoutDraft:
     """Suggest a layout, given arguments of `import_file`. Raises InvalidRequest."""
     from distinv.files.suggesting.draft import draft  # Slow to load, and often not needed.
 
@@ -145,7 +145,7 @@ class LayoutReview:
         if self._needs_layout:
             self._ask_open_questions(draft)
 
-    def _ask_open_questions(self, draft: Draft) -> None:
+    def _ask_open_questions(self, draft: LayoutDraft) -> None:
         """Raise the questions about headings, which an import by a layout takes as answered."""
         questions = list(draft.questions)
         if self._layout_choices.get("location"):
@@ -208,7 +208,7 @@ class LayoutReview:
 
     def _try_draft(
         self, file: Path, locations: Sequence[str], encoding: str | None
-    ) -> Draft | None:
+    ) -> LayoutDraft | None:
         """Return the draft by which to look up a layout, or None if the file is unreadable."""
         options = self.options | {"encoding": encoding}
         with suppress(InvalidRequest):
@@ -219,7 +219,7 @@ class LayoutReview:
                 return draft_of(file, locations, options | {"columns": None})
         return None
 
-    def _describe(self, draft: Draft) -> None:
+    def _describe(self, draft: LayoutDraft) -> None:
         """Keep what the person needs to see of a newly opened file."""
         self.samples = draft.samples
         self.roles = draft.roles
@@ -227,7 +227,7 @@ class LayoutReview:
         self.guesses = set(draft.unconfirmed)
         self.path = self.saved_layouts.folder / file_name_of(draft.layout, draft.title_location)
 
-    def _adopt(self, match: Match, draft: Draft) -> None:
+    def _adopt(self, match: Match, draft: LayoutDraft) -> None:
         """Read the file by a confirmed layout. Columns that it lacks are shown as ignored."""
         self._describe(draft)
         self.match = match

@@ -29,7 +29,7 @@ _SAMPLED_ROWS = 1_000
 
 
 @frozen
-class Draft:
+class LayoutDraft:
     """A suggested layout, which may lack required columns."""
 
     layout: Layout
@@ -58,7 +58,7 @@ def draft(
     *,
     in_units: bool | None = None,
     **reading: Any,
-) -> Draft:
+) -> LayoutDraft:
     """Suggest a layout. `reading` holds `ReadingOptions`.
 
     Raises InvalidRequest for an unreadable file, and AnswerNeeded if roles cannot settle a doubt.
@@ -85,7 +85,7 @@ def draft(
     knows_no_column = not layout.heading_row and not table.columns.cells
     unconfirmed = roles if knows_no_column else table.unconfirmed | undecided
     missing = Columns(list(roles), wanted).choose(roles).missing
-    return Draft(
+    return LayoutDraft(
         layout=evolve(
             layout,
             words=table.layout.words,

@@ -13,8 +13,8 @@ from distinv.files.reading.import_rows import ImportRow
 from distinv.files.timing.choices import MONTH_FIRST
 from distinv.files.timing.spellings import (
     CELL_CHARS_MAX,
-    Period,
     Spelling,
+    TimeSpan,
     read_time,
     spelling_of,
     tidied,
@@ -64,7 +64,7 @@ class WrittenTimes:
         """Find how the column writes times. Its distinct hours suffice, and are far fewer."""
         return spelling_of(map(tidied, self.lines_by_hour))
 
-    def period_of(self, line: int, hours: Mapping[str, Period]) -> Period | None:
+    def period_of(self, line: int, hours: Mapping[str, TimeSpan]) -> TimeSpan | None:
         """Return the time of a line, given the meaning of each hour that is readable."""
         hour = hours.get(self._hours[line])
         minutes = self._minutes[line]
@@ -72,7 +72,7 @@ class WrittenTimes:
             return hour
         minute, _, second = minutes.partition(":")
         start_us = hour.start_us + (60 * int(minute) + int(second or 0)) * SECOND
-        return Period(start_us, start_us + (SECOND if second else 60 * SECOND))
+        return TimeSpan(start_us, start_us + (SECOND if second else 60 * SECOND))
 
 
 class LineTimes:
@@ -81,7 +81,7 @@ class LineTimes:
     def __init__(self, written: WrittenTimes, order: str) -> None:
         self.order = order
         self._written = written
-        self._hours: dict[str, Period] = {}
+        self._hours: dict[str, TimeSpan] = {}
         for hour in written.lines_by_hour:
             time = read_time(tidied(hour), month_first=order == MONTH_FIRST)
             if time is not None:
@@ -91,7 +91,7 @@ class LineTimes:
         self.latest_us = max(starts_us, default=0)
         """The first and the last time, rounded down to the hour."""
 
-    def of(self, line: int) -> Period | None:
+    def of(self, line: int) -> TimeSpan | None:
         """Return the time of a line, or None if it has no readable one."""
         return self._written.period_of(line, self._hours)
 

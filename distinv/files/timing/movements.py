@@ -16,7 +16,7 @@ from distinv.api.history.counts import LatestCount, latest_counts
 from distinv.files.checking.preview import Key, key_of
 from distinv.files.reading.import_rows import ImportRow
 from distinv.files.timing.lines import Doubt, LineTimes
-from distinv.files.timing.spellings import Period
+from distinv.files.timing.spellings import TimeSpan
 
 _VARIANCES_MAX = 20
 """The number of counts whose variance is looked up, since each needs a query."""
@@ -28,7 +28,7 @@ class _EarlyLevel:
 
     count: LatestCount
     row: ImportRow
-    period: Period
+    period: TimeSpan
     """The earliest of the rows, and its time."""
     moved: int = 0
 

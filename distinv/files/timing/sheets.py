@@ -21,7 +21,7 @@ from distinv.errors import NotFound
 from distinv.files.checking.preview import Key, key_of
 from distinv.files.reading.import_rows import ImportRow
 from distinv.files.timing.lines import Doubt, LineTimes
-from distinv.files.timing.spellings import Period
+from distinv.files.timing.spellings import TimeSpan
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import LedgerEntry, datetime_of
 
@@ -42,7 +42,7 @@ class _Level:
     """A level in the file, and its history since the file's time, read from newest to oldest."""
 
     row: ImportRow
-    period: Period
+    period: TimeSpan
     figure: int = 0
     on_hand: int | None = None
     """The present stock, or None until an entry has been read."""

@@ -60,7 +60,7 @@ class Clock(NamedTuple):
     """An abbreviation such as CST, which does not determine an offset, or else empty."""
 
 
-class Period(NamedTuple):
+class TimeSpan(NamedTuple):
     """The instants that a cell can mean: a second, a minute or a whole day."""
 
     start_us: int
@@ -71,13 +71,13 @@ class WrittenTime(NamedTuple):
     day: date
     clock: Clock | None
 
-    def period(self) -> Period:
+    def period(self) -> TimeSpan:
         """Return all instants that the cell can mean, since a count may fall within its day."""
         if self.clock is None:
             following = self.day + timedelta(days=1)
-            return Period(_instant_us(self.day, time.min), _instant_us(following, time.min))
+            return TimeSpan(_instant_us(self.day, time.min), _instant_us(following, time.min))
         start_us = _instant_us(self.day, self.clock.time)
-        return Period(start_us, start_us + self.clock.precision_us)
+        return TimeSpan(start_us, start_us + self.clock.precision_us)
 
 
 def _instant_us(day: date, clock: time) -> int:

@@ -43,7 +43,7 @@ class _Staged(msgspec.Struct, array_like=True):
 _STAGED = msgspec.msgpack.Decoder(_Staged)
 
 
-class Stage:
+class StagingTable:
     """Access to the table, in which one row can temporarily hold many balances.
 
     That row exists while the stage is open. It overrides the balances' own rows, and receives all
@@ -116,7 +116,7 @@ class OpeningRows(MutableMapping[K, V]):
     Changes, including those made to a value in place, stay in memory until `write` is called.
     """
 
-    def __init__(self, stage: Stage, kind: str, key_type: Any, value_type: type[V]) -> None:
+    def __init__(self, stage: StagingTable, kind: str, key_type: Any, value_type: type[V]) -> None:
         self._stage = stage
         self._kind = kind
         self._keys = msgspec.msgpack.Decoder(key_type)

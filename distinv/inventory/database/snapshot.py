@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import Protocol
 
 from distinv._util import platforms
-from distinv._util.durable import Durability, replacement
+from distinv._util.durable import FileDurability, replacement
 from distinv._util.paths import real_path
 from distinv._util.permissions import PRIVATE, restrict_like
 from distinv._util.platforms import positional_io
@@ -135,7 +135,7 @@ def write_snapshot(store: str, path: Path) -> SnapshotFile:
     write-ahead log grows because it cannot be reset.
     """
     try:
-        with replacement(path, Durability.NONE, name=f"{path.name}.part") as part:
+        with replacement(path, FileDurability.NONE, name=f"{path.name}.part") as part:
             _copy(store, part, PRIVATE)
             with closing(open_reader(str(part), immutable=True)) as database:
                 state = read_state(database)

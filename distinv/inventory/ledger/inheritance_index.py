@@ -23,7 +23,7 @@ from collections.abc import Iterator
 from distinv._util.work import reporting_work
 from distinv.inventory.ledger.ledger_blocks import LAST_SEQ, Row
 from distinv.inventory.ledger.ledger_outlines import Outline, Outlines, may_inherit_reference
-from distinv.inventory.ledger.ledger_reversals import Tracer
+from distinv.inventory.ledger.ledger_reversals import ReversalTracer
 from distinv.inventory.ledger.ledger_undos import is_undo
 from distinv.inventory.protocol.history import Kind
 from distinv.inventory.state.tables import Tables
@@ -127,7 +127,7 @@ class InheritanceIndex:
             for step, delta in deltas:
                 if step.reference:
                     continue
-                tracer = Tracer(self._outlines, level)
+                tracer = ReversalTracer(self._outlines, level)
                 if step.reverses:
                     references.add(tracer.trace(step, delta).reference)
                 elif step.kind == Kind.ALREADY_COUNTED:

@@ -15,9 +15,9 @@ from distinv.config import Limits
 from distinv.errors import StoreDamaged
 from distinv.inventory.ledger.inheritance_index import InheritanceIndex
 from distinv.inventory.ledger.ledger_cache import SizedCache
-from distinv.inventory.ledger.ledger_outlines import Outline, Outlines, Step, may_need_facts
+from distinv.inventory.ledger.ledger_outlines import Outline, Outlines, OutlineStep, may_need_facts
 from distinv.inventory.ledger.ledger_references import ReferenceSearch
-from distinv.inventory.ledger.ledger_reversals import Tracer, cause_of_undoing
+from distinv.inventory.ledger.ledger_reversals import ReversalTracer, cause_of_undoing
 from distinv.inventory.ledger.ledger_undos import is_undo, share_of
 from distinv.inventory.protocol import causes
 from distinv.inventory.protocol.history import (
@@ -111,7 +111,7 @@ class LedgerFacts:
         step = outline.step_of(number)
         level = row.sku, row.location
         if step.reverses:
-            traced = Tracer(self._outlines, level).trace(step, row.delta)
+            traced = ReversalTracer(self._outlines, level).trace(step, row.delta)
             inherited = "" if row.reference else traced.reference
             return EntryFacts(step.reverses, traced.breakdown, inherited)
         if step.kind == Kind.ALREADY_COUNTED:
@@ -134,7 +134,7 @@ class LedgerFacts:
     def _of_already_counted(self, outline: Outline, level: LevelKey) -> EntryFacts | None:
         if outline.cause is not None:
             return None  # The command reverses nothing.
-        reference = Tracer(self._outlines, level).reference_of_already_counted(outline.seq)
+        reference = ReversalTracer(self._outlines, level).reference_of_already_counted(outline.seq)
         return EntryFacts(reference=reference)
 
     def added_to(self, history: History, limits: Limits) -> History:
@@ -197,7 +197,7 @@ class LedgerFacts:
                 return EntryFacts(counted_us=times)
         return None
 
-    def _of_plain_undo(self, step: Step, row: HistoryRow) -> EntryFacts | None:
+    def _of_plain_undo(self, step: OutlineStep, row: HistoryRow) -> EntryFacts | None:
         original = self._outlines.get(step.reverses)
         if original is None or original.reference is None:
             return None

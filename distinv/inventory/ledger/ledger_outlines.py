@@ -89,7 +89,7 @@ _decode_starts = msgspec.msgpack.Decoder(list[_EffectStart]).decode
 _FIRST_ENTRY = attrgetter("first_entry")
 
 
-class Step(msgspec.Struct, gc=False):
+class OutlineStep(msgspec.Struct, gc=False):
     """An effect of a kind that can move stock."""
 
     seq: int
@@ -120,9 +120,9 @@ class Step(msgspec.Struct, gc=False):
 
 class Outline(msgspec.Struct, gc=False):
     seq: int
-    steps: list[Step]
+    steps: list[OutlineStep]
     cause: str | None
-    """The `Step.cause` that all operations share. None if they differ, or if only some ship."""
+    """The `OutlineStep.cause` that all operations share. None if they differ or only some ship."""
     reference: str | None
     """The reference that all operations share, or None."""
     has_already_counted: bool
@@ -131,11 +131,11 @@ class Outline(msgspec.Struct, gc=False):
     only_ships: bool = False
     """Whether all operations ship goods, for whatever reason."""
 
-    def step_of(self, entry: int) -> Step:
+    def step_of(self, entry: int) -> OutlineStep:
         return self.steps[bisect_right(self.steps, entry, key=_FIRST_ENTRY) - 1]
 
 
-class Totals:
+class ReversedTotals:
     """The units of a command that had been reversed at some point; see `apply.allowances`."""
 
     def __init__(self, stored: Quantities | None) -> None:
@@ -163,13 +163,13 @@ class CommandLines:
             self.shipping_levels.setdefault(sku, []).append((sku, location))
         self.unsold_skus: set[str] = set()
         """The SKUs that were shipped with a reason that means no sale."""
-        self.deltas: dict[LevelKey, list[tuple[Step, int]]] = {}
+        self.deltas: dict[LevelKey, list[tuple[OutlineStep, int]]] = {}
         self.sale_references: dict[str, set[str]] = {}
         """The references under which each SKU was sold."""
-        self.totals: dict[int, tuple[Totals, Totals]] = {}
+        self.totals: dict[int, tuple[ReversedTotals, ReversedTotals]] = {}
         """The reversed command's totals before and after each reversal, by effect."""
         self.size_bytes = 0
-        self._latest: dict[int, Totals] = {}
+        self._latest: dict[int, ReversedTotals] = {}
         for step in outline.steps:
             if step.kind == Kind.SHORTFALL:
                 continue
@@ -184,17 +184,17 @@ class CommandLines:
             if step.reverses:
                 self._add_totals(step, effect.subject, tables)
 
-    def _add_totals(self, step: Step, subject: Subject | None, tables: Tables) -> None:
+    def _add_totals(self, step: OutlineStep, subject: Subject | None, tables: Tables) -> None:
         before = self._latest.get(step.reverses)
         if before is None:
             stored: Quantities = ()
             if tables.ledger.index is not None:  # Older schemas have no partial reversals.
                 _, stored = tables.partial_reversals.get(step.reverses, step.seq - 1)
-            before = Totals(stored)
+            before = ReversedTotals(stored)
             self.size_bytes += _LEVEL_BYTES * len(stored)
-        after = Totals(None)
+        after = ReversedTotals(None)
         if isinstance(subject, PartlyReversed):
-            after = Totals(subject.lines)
+            after = ReversedTotals(subject.lines)
             self.size_bytes += _LEVEL_BYTES * len(subject.lines)
         self._latest[step.reverses] = after
         self.totals[step.index] = before, after
@@ -367,7 +367,7 @@ def _outline(seq: int, body: bytes) -> Outline:
     return outline
 
 
-def _keep_sales(steps: list[Step], effects: list[_Effect]) -> None:
+def _keep_sales(steps: list[OutlineStep], effects: list[_Effect]) -> None:
     """Give a shipment its evident cause if its reason is about goods that came back.
 
     An exchange or a rebooking often has one reason for the whole command. Likewise, a row of an
@@ -390,7 +390,7 @@ def _is_imported_order(effects: list[_Effect]) -> bool:
     return False
 
 
-def _takes_back(step: Step) -> bool:
+def _takes_back(step: OutlineStep) -> bool:
     if step.kind in (Kind.REVERSE, Kind.RECEIVE):
         return reasons.meaning_of(step.reason) in _TAKING_BACK
     return step.cause == causes.RETURNED
@@ -410,8 +410,8 @@ def _cause_of_all_lines(effect: _Effect) -> str | None:
     return causes.cause_of(kind, reason, is_decrease=directions.pop())
 
 
-def _step(seq: int, index: int, first_entry: int, effect: _Effect) -> Step:
-    step = Step(
+def _step(seq: int, index: int, first_entry: int, effect: _Effect) -> OutlineStep:
+    step = OutlineStep(
         seq,
         index,
         first_entry,

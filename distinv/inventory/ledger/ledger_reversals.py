@@ -13,7 +13,7 @@ from __future__ import annotations
 import msgspec
 
 from distinv._util.work import report_work
-from distinv.inventory.ledger.ledger_outlines import Outline, Outlines, Step
+from distinv.inventory.ledger.ledger_outlines import Outline, Outlines, OutlineStep
 from distinv.inventory.protocol import causes, reasons
 from distinv.inventory.protocol.causes import Breakdown, combined, negated
 from distinv.inventory.protocol.history import SALE_KINDS, Kind
@@ -74,7 +74,7 @@ class _Taken(msgspec.Struct, gc=False):
     unsold: Breakdown
 
 
-class Tracer:
+class ReversalTracer:
     """Follows reversals at one level."""
 
     def __init__(self, outlines: Outlines, level: LevelKey) -> None:
@@ -82,7 +82,7 @@ class Tracer:
         self._level = level
         self._originals: dict[tuple[int, LevelKey], _Original] = {}
 
-    def trace(self, step: Step, delta: int, depth: int = 0) -> Traced:
+    def trace(self, step: OutlineStep, delta: int, depth: int = 0) -> Traced:
         """Return the breakdown and the reference of any line."""
         outline = self._outlines.get(step.reverses) if depth < DEPTH_MAX else None
         if outline is None:
@@ -113,10 +113,10 @@ class Tracer:
                 return _only(references)
         return ""
 
-    def _steps_at(self, seq: int) -> list[Step]:
+    def _steps_at(self, seq: int) -> list[OutlineStep]:
         return [step for step, _ in self._outlines.lines(seq).deltas.get(self._level, ())]
 
-    def _from_lines(self, step: Step, outline: Outline, delta: int, depth: int) -> Traced:
+    def _from_lines(self, step: OutlineStep, outline: Outline, delta: int, depth: int) -> Traced:
         lines = self._outlines.lines(outline.seq)
         if step.is_marked_return or self._level not in lines.deltas:
             sku, _ = self._level  # The goods may have left another location.
@@ -128,7 +128,7 @@ class Tracer:
             reference = _only(self._original(outline.seq, depth).references)
         return Traced(self._breakdown(step, outline, delta, depth), reference)
 
-    def _breakdown(self, step: Step, outline: Outline, delta: int, depth: int) -> Breakdown:
+    def _breakdown(self, step: OutlineStep, outline: Outline, delta: int, depth: int) -> Breakdown:
         original = self._original(outline.seq, depth)
         taken = self._taken(step, depth)
         of_shipped = _of_shipped(step, outline, taken.units, taken.unsold)
@@ -143,14 +143,14 @@ class Tracer:
             of_rest = combined(of_rest, {causes.SOLD: -resold}, {cause: resold})
         return combined(of_shipped, of_rest)
 
-    def _taken(self, step: Step, depth: int) -> _Taken:
+    def _taken(self, step: OutlineStep, depth: int) -> _Taken:
         """Return what a reversal has taken back of the goods that left this level."""
         original = self._original(step.reverses, depth)
         before, after = self._reversed(step, original.shipped, is_major=original.is_sale_major)
         unsold = combined(original.unsold_among(after), negated(original.unsold_among(before)))
         return _Taken(after - before, unsold)
 
-    def _unsold_arriving(self, step: Step, delta: int, depth: int) -> Breakdown:
+    def _unsold_arriving(self, step: OutlineStep, delta: int, depth: int) -> Breakdown:
         """Return the unsold units among those that a return brings here, from whichever level."""
         lines = self._outlines.lines(step.reverses)
         sku, _ = self._level
@@ -163,13 +163,13 @@ class Tracer:
         sources = [self._at(level) for level in lines.shipping_levels.get(sku, ())]
         return combined(*[source._taken(step, depth).unsold for source in sources])
 
-    def _at(self, level: LevelKey) -> Tracer:
+    def _at(self, level: LevelKey) -> ReversalTracer:
         """Return a tracer for another level, which shares what this one has read."""
-        tracer = Tracer(self._outlines, level)
+        tracer = ReversalTracer(self._outlines, level)
         tracer._originals = self._originals
         return tracer
 
-    def _undone_rest(self, step: Step, original: _Original, delta: int) -> Breakdown:
+    def _undone_rest(self, step: OutlineStep, original: _Original, delta: int) -> Breakdown:
         """Return the breakdown of the part of a reversal that does not concern shipped goods."""
         if len(original.rest) == 1:
             (cause,) = original.rest
@@ -182,7 +182,7 @@ class Tracer:
             return combined(undone, {causes.UNKNOWN: unexplained})
         return undone
 
-    def _reversed(self, step: Step, units: int, *, is_major: bool) -> tuple[int, int]:
+    def _reversed(self, step: OutlineStep, units: int, *, is_major: bool) -> tuple[int, int]:
         """Return how many of a line's units had been reversed before a step, and after it."""
         if not units:
             return 0, 0
@@ -216,7 +216,7 @@ class Tracer:
         return original
 
 
-def _from_outline(step: Step, original: Outline, delta: int) -> Traced | None:
+def _from_outline(step: OutlineStep, original: Outline, delta: int) -> Traced | None:
     """Trace the reversal of a command whose lines are all alike, or else return None."""
     if original.cause is None or original.reference is None:
         return None
@@ -227,7 +227,7 @@ def _from_outline(step: Step, original: Outline, delta: int) -> Traced | None:
     return Traced({}, original.reference)
 
 
-def _without_original(step: Step, delta: int) -> Breakdown:
+def _without_original(step: OutlineStep, delta: int) -> Breakdown:
     """Return the breakdown of a line that reverses nothing, or a command that is gone."""
     if step.kind != Kind.REVERSE:
         return combined({step.cause_of_line(delta): delta})
@@ -236,7 +236,7 @@ def _without_original(step: Step, delta: int) -> Breakdown:
     return causes.evident_breakdown("reverse", reasons.meaning_of(step.reason), delta)
 
 
-def cause_of_undoing(step: Step, original: Outline) -> str:
+def cause_of_undoing(step: OutlineStep, original: Outline) -> str:
     """Return the cause of reversing a command whose operations all have the same cause."""
     assert original.cause is not None
     if original.cause == causes.SOLD and original.only_ships:
@@ -244,13 +244,13 @@ def cause_of_undoing(step: Step, original: Outline) -> str:
     return original.cause
 
 
-def _of_shipped(step: Step, original: Outline, units: int, unsold: Breakdown) -> Breakdown:
+def _of_shipped(step: OutlineStep, original: Outline, units: int, unsold: Breakdown) -> Breakdown:
     """Return the breakdown of taking back shipped units, of which all but `unsold` were sold."""
     sold = units - sum(unsold.values())
     return combined({_cause_for_sale(step, original): sold}, unsold)
 
 
-def _cause_for_sale(step: Step, original: Outline) -> str:
+def _cause_for_sale(step: OutlineStep, original: Outline) -> str:
     """Return the cause of reversing sold goods."""
     if _withdraws_sale(step):
         return causes.SOLD
@@ -261,7 +261,7 @@ def _cause_for_sale(step: Step, original: Outline) -> str:
     return causes.SOLD
 
 
-def _withdraws_sale(step: Step) -> bool:
+def _withdraws_sale(step: OutlineStep) -> bool:
     """Return whether a reversal says that the goods were not sold after all."""
     if step.reverses_counts:
         return True  # Such a reversal is a correction, whatever its reason.

@@ -13,8 +13,8 @@ from typing import NamedTuple, TypeAlias
 from msgspec.structs import replace
 
 from distinv._util.work import report_work
-from distinv.inventory.ledger.ledger_outlines import Outline, Outlines, Step
-from distinv.inventory.ledger.ledger_reversals import DEPTH_MAX, Tracer
+from distinv.inventory.ledger.ledger_outlines import Outline, Outlines, OutlineStep
+from distinv.inventory.ledger.ledger_reversals import DEPTH_MAX, ReversalTracer
 from distinv.inventory.protocol.history import UNDO_REFERENCE, Kind
 from distinv.inventory.protocol.queries import EntryFacts, LedgerRow
 from distinv.inventory.state.cells import LevelKey
@@ -70,10 +70,10 @@ class _Divider:
     def __init__(self, outlines: Outlines, level: LevelKey) -> None:
         self._outlines = outlines
         self._level = level
-        self._tracer = Tracer(outlines, level)
+        self._tracer = ReversalTracer(outlines, level)
         self._originals: dict[int, _Original] = {}
 
-    def shares(self, step: Step, delta: int, depth: int = 0) -> Shares:
+    def shares(self, step: OutlineStep, delta: int, depth: int = 0) -> Shares:
         """Return the shares of any line. That of an undo has the references of its original."""
         traced = self._tracer.trace(step, delta)
         reference = traced.reference
@@ -93,7 +93,7 @@ class _Divider:
         reference = min(references, default=reference)
         return {(reference, cause): units for cause, units in traced.breakdown.items()}
 
-    def _cancelled_by(self, counted: Step, delta: int) -> Step:
+    def _cancelled_by(self, counted: OutlineStep, delta: int) -> OutlineStep:
         """Return the step that an `ALREADY_COUNTED` line cancels; see `late.already_counted`."""
         steps = [step for step, _ in self._outlines.lines(counted.seq).deltas[self._level]]
         if delta > 0:
@@ -124,7 +124,7 @@ class _Divider:
             return _Original(moved=everything, counted={})
         return _Original(moved, counted)
 
-    def _reversed_before(self, reversal: Step, original: Shares) -> int:
+    def _reversed_before(self, reversal: OutlineStep, original: Shares) -> int:
         """Return the number of the original's units that earlier reversals have taken."""
         totals_before, _ = self._outlines.lines(reversal.seq).totals[reversal.index]
         all_units = abs(sum(original.values()))

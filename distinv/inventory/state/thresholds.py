@@ -31,7 +31,7 @@ def keeps_signals(signals: int, gain: int) -> bool:
     return gain == 0 or (gain > 0 and not signals)
 
 
-class Thresholds:
+class ThresholdTable:
     def __init__(self, database: Database, sellable: Callable[[str, int | None], int]) -> None:
         """Create the table. `sellable` is `Tables.sellable`."""
         self._database = database

@@ -96,7 +96,7 @@ async def _begin(log: SharedLog, header: records.Header, snapshot: Snapshot) -> 
         report("uploading", offset, snapshot.size_bytes)
         return snapshot.read(offset, size)
 
-    upload = snapshots.Upload(log, snapshot.head, read, VALUE_BYTES_MAX)
+    upload = snapshots.SnapshotUpload(log, snapshot.head, read, VALUE_BYTES_MAX)
     while not upload.is_complete:
         await upload.put_chunk()
     if not await upload.publish():

@@ -24,13 +24,15 @@ from distinv.runtime.maintenance.stores import (
 
 
 @frozen
-class Verdict:
+class BackupVerdict:
     backup: BackupInfo
     rejection: str = ""
     """Why the backup was not accepted and what to do about it, or "" if it was accepted."""
 
 
-def back_up_after(last: Path | None, path: Path, write: Callable[[Path], BackupInfo]) -> Verdict:
+def back_up_after(
+    last: Path | None, path: Path, write: Callable[[Path], BackupInfo]
+) -> BackupVerdict:
     """Let `write` create a backup, and name it `path` if it continues the backup `last`.
 
     `last` is None for a first backup. A rejected file is kept with the suffix `.doubtful`, because
@@ -40,11 +42,11 @@ def back_up_after(last: Path | None, path: Path, write: Callable[[Path], BackupI
         check_new(path)
     backup = write(path.with_name(f"{path.name}.doubtful"))
     if rejection := _rejection(backup, last, path):
-        return Verdict(backup, rejection)
+        return BackupVerdict(backup, rejection)
     with reporting_os_errors(path):
         give_name(backup.path, path)
         backup.path.unlink(missing_ok=True)
-    return Verdict(evolve(backup, path=path))
+    return BackupVerdict(evolve(backup, path=path))
 
 
 def _rejection(backup: BackupInfo, last: Path | None, path: Path) -> str:

@@ -16,9 +16,9 @@ from typing import NamedTuple
 from distinv.api import calls, paging, query_builders
 from distinv.errors import ReservationClosed
 from distinv.model import Level, Line, Reservation
-from distinv.till.context import Context
-from distinv.till.records import Claim, Entry, Trace, Units, total
-from distinv.till.steps import Plan, Step
+from distinv.till.context import TillContext
+from distinv.till.records import Claim, JournalEntry, Trace, Units, total
+from distinv.till.steps import ReceiptPlan, Step
 
 
 class Found(NamedTuple):
@@ -27,7 +27,9 @@ class Found(NamedTuple):
     """Whether a claim has ended unseen, and is archived."""
 
 
-async def read(context: Context, entry: Entry, archived: Trace, seq: int) -> Found | None:
+async def read(
+    context: TillContext, entry: JournalEntry, archived: Trace, seq: int
+) -> Found | None:
     """Return all claims of a receipt at a seq, or None if they have changed since."""
     if entry.sale.is_return:
         return Found()
@@ -55,7 +57,7 @@ def _units_of(lines: Iterable[Line]) -> dict[str, int]:
     return dict(total({line.sku: line.quantity} for line in lines))
 
 
-def are_likely(entry: Entry) -> bool:
+def are_likely(entry: JournalEntry) -> bool:
     """Return whether release 0.7 has recorded a receipt. The ledger would omit its claims."""
     return not entry.stamp.run
 
@@ -64,27 +66,27 @@ def open_units(trace: Trace) -> Units:
     return total(claim.open for claim in trace.claims)
 
 
-def unclaimed(entry: Entry) -> Units:
+def unclaimed(entry: JournalEntry) -> Units:
     return entry.missing - open_units(entry.progress.trace)
 
 
-def exceed_receipt(entry: Entry) -> bool:
+def exceed_receipt(entry: JournalEntry) -> bool:
     return bool(open_units(entry.progress.trace) - entry.missing)
 
 
-async def waiting_receipts(context: Context) -> list[tuple[str | None, datetime]]:
+async def waiting_receipts(context: TillContext) -> list[tuple[str | None, datetime]]:
     """Return the references and times of backorders, newest first. The ledger omits them."""
     rows = paging.rows(context.backend, partial(query_builders.list_reservations, "waiting"))
     return [(row.reference, row.created_at) async for row in rows][::-1]
 
 
-def plan_fulfillment(plan: Plan, entry: Entry) -> None:
+def plan_fulfillment(plan: ReceiptPlan, entry: JournalEntry) -> None:
     for claim in entry.progress.trace.claims:
         build = partial(calls.fulfill, claim.id, reason="sold")
         plan.add(Step(build, Counter(claim.open), is_keyed=False))
 
 
-def usable_units(entry: Entry, level: Level) -> int:
+def usable_units(entry: JournalEntry, level: Level) -> int:
     """Return the units that older servers give a receipt. A claim comes before other backorders."""
     own = [claim for claim in entry.progress.trace.claims if level.sku in claim.open]
     if not own:
@@ -93,7 +95,7 @@ def usable_units(entry: Entry, level: Level) -> int:
     return committed + level.on_hand - level.reserved - level.committed
 
 
-async def release_unwanted(context: Context, entry: Entry) -> bool:
+async def release_unwanted(context: TillContext, entry: JournalEntry) -> bool:
     """Release the claims of a receipt that needs no more units, and return whether it had any."""
     if entry.missing and not entry.progress.is_final:
         return False

@@ -10,9 +10,9 @@ from distinv.config import SECOND
 from distinv.inventory.protocol.rules import GRACE_US
 from distinv.till.clock import date
 from distinv.till.compat import claims
-from distinv.till.context import Context
-from distinv.till.records import Entry, Stamp, Wait
-from distinv.till.steps import Plan, Shelf
+from distinv.till.context import TillContext
+from distinv.till.records import JournalEntry, Stamp, Wait
+from distinv.till.steps import ReceiptPlan, Shelf
 
 _PROMPT_US = 60 * SECOND
 _LATE_US = GRACE_US + 10 * SECOND
@@ -29,7 +29,7 @@ _DISCONTINUED = Wait("catalog", "discontinued. Upgrade the servers, or reactivat
 _UNSELLABLE = Wait("catalog", "the location is not sellable. Upgrade the servers, or change that.")
 
 
-async def is_early(context: Context, entry: Entry) -> bool:
+async def is_early(context: TillContext, entry: JournalEntry) -> bool:
     now = context.clock.stamp()
     shelf = Shelf()
     if now.time_us - date(entry, now).time_us < _PROMPT_US:
@@ -37,7 +37,7 @@ async def is_early(context: Context, entry: Entry) -> bool:
     return bool(_early_items(entry, shelf, now))
 
 
-def _early_items(entry: Entry, shelf: Shelf, now: Stamp) -> list[str]:
+def _early_items(entry: JournalEntry, shelf: Shelf, now: Stamp) -> list[str]:
     """Return the items that the servers would now book although a count may include them."""
     time_us = date(entry, now).time_us
     if now.time_us - time_us >= _LATE_US:
@@ -48,7 +48,7 @@ def _early_items(entry: Entry, shelf: Shelf, now: Stamp) -> list[str]:
     return [sku for sku in counted if shelf.counts[sku].time_us > time_us]
 
 
-async def read_stock(context: Context, shelf: Shelf, skus: list[str]) -> None:
+async def read_stock(context: TillContext, shelf: Shelf, skus: list[str]) -> None:
     query = query_builders.levels([(sku, context.location) for sku in skus])
     for level in await context.backend.query(query):
         shelf.levels[level.sku] = level
@@ -57,7 +57,7 @@ async def read_stock(context: Context, shelf: Shelf, skus: list[str]) -> None:
             shelf.is_sellable = location.sellable
 
 
-def hold_lines(plan: Plan, entry: Entry, shelf: Shelf, now: Stamp) -> None:
+def hold_lines(plan: ReceiptPlan, entry: JournalEntry, shelf: Shelf, now: Stamp) -> None:
     if not entry.sale.is_return:
         _hold_uncovered(plan, entry, shelf, date(entry, now).time_us)
     elif not entry.needs_original:
@@ -65,7 +65,7 @@ def hold_lines(plan: Plan, entry: Entry, shelf: Shelf, now: Stamp) -> None:
     plan.hold(_early_items(entry, shelf, now), _TOO_EARLY)
 
 
-def _hold_uncovered(plan: Plan, entry: Entry, shelf: Shelf, time_us: int) -> None:
+def _hold_uncovered(plan: ReceiptPlan, entry: JournalEntry, shelf: Shelf, time_us: int) -> None:
     for sku, wanted in plan.ready(entry.missing).items():
         count = shelf.counts.get(sku)
         if count is not None and count.applied_seq and count.time_us > time_us:

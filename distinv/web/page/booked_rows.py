@@ -14,7 +14,7 @@ from operator import attrgetter
 from attrs import evolve, frozen
 
 from distinv.api.backend import Backend
-from distinv.api.history.entered import Entered, Figure, StocktakeCache, read_entered
+from distinv.api.history.entered import CountedFigure, Entered, StocktakeCache, read_entered
 from distinv.api.history.names import COUNT
 from distinv.model import LedgerEntry
 
@@ -31,7 +31,7 @@ class BookedRow:
     """The entry that describes the row."""
     entries: tuple[LedgerEntry, ...]
     """All of the row's entries, oldest first."""
-    figure: Figure | None = None
+    figure: CountedFigure | None = None
 
     @property
     def on_hand(self) -> int:
@@ -167,7 +167,7 @@ def _row_of(operation: list[Entered]) -> BookedRow:
     entry, figure = (movements or operation)[-1]
     entries = tuple(each.entry for each in operation)
     if figure is None and entry.kind == "set_on_hand" and not _hides_figure(entry):
-        figure = Figure(entries[-1].on_hand_after)
+        figure = CountedFigure(entries[-1].on_hand_after)
     return BookedRow(entry, entries, figure)
 
 

@@ -12,7 +12,7 @@ from distinv.model import LedgerEntry, Level
 from distinv.web.page.entry_facts import happened_at
 
 
-class Mark(NamedTuple):
+class CountMarker(NamedTuple):
     """A count on the curve."""
 
     x: float
@@ -31,7 +31,7 @@ class Curve(NamedTuple):
     end: datetime
     zero: float
     """The y coordinate of a stock of 0."""
-    counts: list[Mark]
+    counts: list[CountMarker]
 
 
 class _Step(NamedTuple):
@@ -75,7 +75,7 @@ def curve_of(
         x = 2 + 96 * ((step.at - start) / (end - start)) if end > start else 2
         path += f"H{x:.2f}V{y_of(after)}"
         if step in counted:
-            marks.append(Mark(round(x, 2), y_of(after), step.at))
+            marks.append(CountMarker(round(x, 2), y_of(after), step.at))
     return Curve(f"{path}H100", min(totals), max(totals), start, end, y_of(0), marks)
 
 

@@ -14,14 +14,14 @@ from distinv.errors import DistinvError
 from distinv.web.downloads import add_period, while_connected
 from distinv.web.page import history, orders, overview, report, stocktakes
 from distinv.web.page.language import FormError
-from distinv.web.page.listing import Table
+from distinv.web.page.listing import FilteredRows
 from distinv.web.page.spreadsheets import attachment, csv_line
 from distinv.web.page.upload_store import cannot_store
 from distinv.web.page.visit import PageRoute, Visit
 from distinv.web.problems import RequestError, busy
 from distinv.web.temporary import StoredFile
 
-Tables: TypeAlias = Mapping[str, Callable[[Visit], Awaitable[Table]]]
+Tables: TypeAlias = Mapping[str, Callable[[Visit], Awaitable[FilteredRows]]]
 
 TABLES: Tables = {
     "stock": overview.table,
@@ -68,7 +68,7 @@ async def _prepare(tables: Tables, visit: Visit) -> Response:
     return response
 
 
-async def _write(visit: Visit, table: Table) -> StoredFile:
+async def _write(visit: Visit, table: FilteredRows) -> StoredFile:
     _, stored, count = visit.language, StoredFile(), 0
     try:
         stored.file.write(BOM_UTF8 + csv_line(table.headings, _))

@@ -14,8 +14,8 @@ from distinv.model import Cursor, LedgerEntry, Page
 from distinv.web.page.booked_rows import SIDE_EFFECTS
 from distinv.web.page.entry_facts import happened_at, shown_note, shown_reference
 from distinv.web.page.language import FormError
-from distinv.web.page.listing import Fetch, Row, Table, read_all, read_screen
-from distinv.web.page.movements import ItemRow, Movement, movements_of, newest_rows
+from distinv.web.page.listing import Fetch, FilteredRows, Row, read_all, read_screen
+from distinv.web.page.movements import EntryWithUnit, ItemPageRow, movements_of, newest_rows
 from distinv.web.page.search import filtered
 from distinv.web.page.visit import READ_TIMEOUT_S, PageRoute, Visit, macros
 
@@ -31,7 +31,7 @@ async def _history(visit: Visit) -> Response:
     return visit.render("history", copy=visit.stock.copy, screen=await read_screen(visit, _rows))
 
 
-async def table(visit: Visit) -> Table:
+async def table(visit: Visit) -> FilteredRows:
     _, fetch = visit.language, _movements(visit)
     kind = cache(macros("parts", _).kind)
 
@@ -49,7 +49,7 @@ async def table(visit: Visit) -> Table:
 
     headings = [_("Time"), _("SKU"), _("Name"), _("Location"), _("Change"), _("On hand"), _("Unit")]
     headings += [_("Movement"), _("Reason"), _("Reference"), _("Note"), _("By"), _("Happened at")]
-    return Table("history", headings, rows())
+    return FilteredRows("history", headings, rows())
 
 
 def _entries(visit: Visit) -> Fetch[LedgerEntry]:
@@ -73,10 +73,10 @@ def _entries(visit: Visit) -> Fetch[LedgerEntry]:
     return filtered(visit, search)
 
 
-def _rows(visit: Visit) -> Fetch[ItemRow]:
+def _rows(visit: Visit) -> Fetch[ItemPageRow]:
     fetch_entries = _entries(visit)
 
-    async def fetch(after: Cursor | None, limit: int) -> Page[ItemRow]:
+    async def fetch(after: Cursor | None, limit: int) -> Page[ItemPageRow]:
         page = await _fill_page(fetch_entries, after, limit)
         seqs = [entry.seq for entry in page]
         incomplete: set[int] = set()
@@ -109,10 +109,10 @@ async def _fill_page(
     return page
 
 
-def _movements(visit: Visit) -> Fetch[Movement]:
+def _movements(visit: Visit) -> Fetch[EntryWithUnit]:
     fetch_entries = _entries(visit)
 
-    async def fetch(after: Cursor | None, limit: int) -> Page[Movement]:
+    async def fetch(after: Cursor | None, limit: int) -> Page[EntryWithUnit]:
         page = await fetch_entries(after, limit)
         movements = await movements_of(visit, page.items)
         return Page(tuple(movements), page.next, page.as_of, page.archived_to)

@@ -14,7 +14,7 @@ from distinv.model import Item, LedgerEntry
 from distinv.web.page import header
 from distinv.web.page.chart import curve_of
 from distinv.web.page.language import FormError
-from distinv.web.page.movements import ItemRow, Movement, movements_of, newest_rows
+from distinv.web.page.movements import EntryWithUnit, ItemPageRow, movements_of, newest_rows
 from distinv.web.page.overview import stock_of
 from distinv.web.page.visit import READ_TIMEOUT_S, PageRoute, Visit, new_key
 
@@ -25,9 +25,9 @@ _LEVELS_ABOVE_FORMS = 5
 
 
 class _History(NamedTuple):
-    movements: Sequence[Movement]
+    movements: Sequence[EntryWithUnit]
     """The entries for the chart."""
-    rows: Sequence[ItemRow]
+    rows: Sequence[ItemPageRow]
     has_older_rows: bool
 
 
@@ -128,7 +128,7 @@ async def _history(visit: Visit, sku: str) -> _History | None:
     return None
 
 
-def _since_change_of_unit(movements: Sequence[Movement], item: Item) -> list[LedgerEntry]:
+def _since_change_of_unit(movements: Sequence[EntryWithUnit], item: Item) -> list[LedgerEntry]:
     """Return the newest entries that have the current unit and scale. A chart has only one axis."""
     entries = []
     for entry, then in movements:

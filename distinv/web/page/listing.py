@@ -31,7 +31,7 @@ _CURSOR = re.compile(r"[0-9]{1,17}(?:-[0-9]{1,17})?")
 
 
 @frozen
-class Table:
+class FilteredRows:
     """All rows of a list that match the visitor's filters."""
 
     name: str

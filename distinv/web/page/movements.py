@@ -17,33 +17,33 @@ from distinv.web.page.booked_rows import BookedRow, read_rows
 from distinv.web.page.visit import READ_TIMEOUT_S, Visit
 
 
-class Movement(NamedTuple):
+class EntryWithUnit(NamedTuple):
     entry: LedgerEntry
     item: Item
     """The item with its current name, and with the entry's unit and scale."""
 
 
-async def movements_of(visit: Visit, entries: Sequence[LedgerEntry]) -> list[Movement]:
+async def movements_of(visit: Visit, entries: Sequence[LedgerEntry]) -> list[EntryWithUnit]:
     """Add their items to entries. This needs a query only if an item has changed since."""
     items = {sku: visit.item(sku) for sku in {entry.sku for entry in entries}}
     booked = await items_at_booking(backend_of(visit.client), entries, items, READ_TIMEOUT_S)
-    return list(map(Movement, entries, booked))
+    return list(map(EntryWithUnit, entries, booked))
 
 
-class ItemRow(NamedTuple):
+class ItemPageRow(NamedTuple):
     row: BookedRow
     item: Item
-    """The item as in `Movement`."""
+    """The item as in `EntryWithUnit`."""
 
 
-async def with_items(visit: Visit, rows: Sequence[BookedRow]) -> list[ItemRow]:
+async def with_items(visit: Visit, rows: Sequence[BookedRow]) -> list[ItemPageRow]:
     movements = await movements_of(visit, [row.entry for row in rows])
-    return [ItemRow(row, movement.item) for row, movement in zip(rows, movements)]
+    return [ItemPageRow(row, movement.item) for row, movement in zip(rows, movements)]
 
 
 async def newest_rows(
     visit: Visit, entries: Sequence[LedgerEntry], incomplete: Collection[int]
-) -> list[ItemRow]:
+) -> list[ItemPageRow]:
     """Like `read_rows`, but with items, and both the entries and the rows are newest first."""
     rows = await read_rows(backend_of(visit.client), entries[::-1], incomplete, visit.stocktakes)
     return await with_items(visit, rows[::-1])

@@ -16,8 +16,8 @@ from distinv.web.page import header, queued, till_claims
 from distinv.web.page.language import FormError
 from distinv.web.page.listing import (
     Fetch,
+    FilteredRows,
     Row,
-    Table,
     page_number,
     read_all,
     read_screen,
@@ -141,7 +141,7 @@ async def _ship(visit: Visit, order: Reservation, key: str) -> Response:
     return await booked.show(visit, "/ui/order", id=order.id)
 
 
-async def table(visit: Visit) -> Table:
+async def table(visit: Visit) -> FilteredRows:
     """Return the filtered orders for a download, with one row for each line of an order."""
     _ = visit.language
     fetch = _reservations(visit)
@@ -161,7 +161,7 @@ async def table(visit: Visit) -> Table:
 
     headings = [_("Order"), _("Reference"), _("Time"), _("State"), _("SKU"), _("Name")]
     headings += [_("Location"), _("Open"), _("Shipped"), _("Cancelled"), _("Missing"), _("Unit")]
-    return Table("orders", headings, rows())
+    return FilteredRows("orders", headings, rows())
 
 
 def _show(visit: Visit) -> str:

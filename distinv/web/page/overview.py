@@ -15,7 +15,7 @@ from distinv.api.stock_copy import Order, Selection, StockCopy
 from distinv.errors import DistinvError
 from distinv.model import MAIN, Change, ChangeLine, Item, Reservation
 from distinv.web.page.booked_rows import SIDE_EFFECTS
-from distinv.web.page.listing import ROWS, Row, Table, cooperatively, page_number
+from distinv.web.page.listing import ROWS, FilteredRows, Row, cooperatively, page_number
 from distinv.web.page.visit import PageRoute, Visit
 
 RECENT = 10
@@ -44,7 +44,7 @@ class Filter(NamedTuple):
         return total
 
 
-class Stock(NamedTuple):
+class OverviewRow(NamedTuple):
     """One row of the list. The quantities are those at the chosen location, if there is one."""
 
     item: Item
@@ -160,7 +160,7 @@ def _are_servers_well(visit: Visit) -> bool:
     return True
 
 
-async def table(visit: Visit) -> Table:
+async def table(visit: Visit) -> FilteredRows:
     """Return the list for a download.
 
     No column named like a level's quantity holds a sum over locations, because uploading the file
@@ -176,7 +176,7 @@ async def table(visit: Visit) -> Table:
     def amounts(item: Item, *numbers: int | None) -> Row:
         return [None if number is None else item.from_units(number) for number in numbers]
 
-    def oversold(stock: Stock) -> Row:
+    def oversold(stock: OverviewRow) -> Row:
         return amounts(stock.item, stock.oversold) if oversold_headings else []
 
     def levels() -> Iterator[Row]:
@@ -197,9 +197,11 @@ async def table(visit: Visit) -> Table:
     if chosen.show == "all":
         headings += [_("On hand"), _("Reserved"), _("Backordered"), _("Available")]
         headings += [_("Reorder point"), _("Location")]
-        return Table("stock", headings + oversold_headings, cooperatively(levels()))
+        return FilteredRows("stock", headings + oversold_headings, cooperatively(levels()))
     headings += [_("Available at all locations"), _("Backordered"), _("Reorder point")]
-    return Table(f"stock-{chosen.show}", headings + oversold_headings, cooperatively(shortages()))
+    return FilteredRows(
+        f"stock-{chosen.show}", headings + oversold_headings, cooperatively(shortages())
+    )
 
 
 def _locations_to_list(copy: StockCopy, item: Item, chosen: Filter) -> list[str]:
@@ -217,12 +219,12 @@ def _filter(visit: Visit) -> Filter:
     return Filter(text, show if show in _SELECTIONS else "all", location, order)
 
 
-def stock_of(copy: StockCopy, item: Item, location: str) -> Stock:
+def stock_of(copy: StockCopy, item: Item, location: str) -> OverviewRow:
     """Return the stock of an item at a location, or at all locations if `location` is ""."""
     levels = [copy.level(item.sku, location)] if location else copy.levels(item.sku)
     sellable = [level for level in levels if copy.is_sellable(level.location)]
     claimed = copy.till_claims.units(item.sku, location)
-    return Stock(
+    return OverviewRow(
         item,
         sum(level.on_hand for level in levels),
         sum(level.reserved + level.committed for level in levels) - claimed.committed,

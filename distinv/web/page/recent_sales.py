@@ -14,12 +14,12 @@ from attrs import frozen
 
 from distinv.api.backend import Backend
 from distinv.api.history import reading
-from distinv.api.history.availability import Availability, AvailabilityTally, Span
+from distinv.api.history.availability import AvailabilityTally, PastAvailability, Span
 from distinv.api.history.commands import PastCommand
 from distinv.api.history.features import Feature, supports
 from distinv.api.history.movements import MovementReader, servers_too_old
 from distinv.api.history.originals import Originals
-from distinv.api.history.positions import Position, has_position, latest_position
+from distinv.api.history.positions import HistoryPosition, has_position, latest_position
 from distinv.api.history.sales import SalesTally
 from distinv.api.history.stock import Moment, earliest_time, seq_at
 from distinv.config import SECOND
@@ -52,7 +52,7 @@ class RecentSales:
     by_sku: Mapping[str, Sequence[Sold]]
     opened_us: Mapping[str, int]
     """The first movement of each location that is new. "" stands for a new inventory."""
-    availability: Mapping[str, Mapping[str, Availability]]
+    availability: Mapping[str, Mapping[str, PastAvailability]]
     """The levels that have moved, by SKU and location."""
     senders: Collection[str]
     """The locations that may have transferred goods."""
@@ -155,7 +155,9 @@ class SalesReader:
 class _Progress:
     """The commands that have been read. An interruption between two of them loses nothing."""
 
-    def __init__(self, backend: Backend, position: Position, after_seq: int, since_us: int) -> None:
+    def __init__(
+        self, backend: Backend, position: HistoryPosition, after_seq: int, since_us: int
+    ) -> None:
         self.tally = SalesTally(since_us)
         self.availability = AvailabilityTally()
         self.needs_after = after_seq
@@ -175,7 +177,7 @@ class _Progress:
             return False
         return await has_position(backend, self._position)
 
-    async def read_to(self, backend: Backend, position: Position, now_us: int) -> None:
+    async def read_to(self, backend: Backend, position: HistoryPosition, now_us: int) -> None:
         self._position = position
         self._until_us = max(self._until_us, now_us)
         self._reader.use(backend)  # Each visitor reads with their own credential.

@@ -18,8 +18,8 @@ from distinv.config import SECOND
 from distinv.errors import Unavailable
 from distinv.model import Item, datetime_of
 from distinv.web.downloads import while_connected
-from distinv.web.page.listing import ROWS, Row, Table, cooperatively, page_number
-from distinv.web.page.overview import Stock, stock_of
+from distinv.web.page.listing import ROWS, FilteredRows, Row, cooperatively, page_number
+from distinv.web.page.overview import OverviewRow, stock_of
 from distinv.web.page.recent_sales import DAYS, STEP_ITEMS, RecentSales, SalesReader
 from distinv.web.page.visit import PageRoute, Visit
 
@@ -28,11 +28,11 @@ _SEARCH_CHARS_MAX = 100
 _NOTHING = Decimal(0)
 
 
-class Supply(NamedTuple):
+class ReorderRow(NamedTuple):
     """One row of the list."""
 
     days: Decimal
-    stock: Stock
+    stock: OverviewRow
     sold: Decimal
     unsellable: dict[str, int]
     period: Decimal
@@ -41,7 +41,7 @@ class Supply(NamedTuple):
     """The amount that a depot has sent to other locations."""
 
 
-class Reordering:
+class ReorderingView:
     """The view and its download. Visitors share one reading of the history at a time."""
 
     def __init__(self) -> None:
@@ -76,7 +76,7 @@ class Reordering:
             read_at=datetime_of(sales.until_us),
         )
 
-    async def table(self, visit: Visit) -> Table:
+    async def table(self, visit: Visit) -> FilteredRows:
         _ = visit.language
         sales = await self._sales(visit)
         found = await _matching_supplies(visit, sales)
@@ -92,7 +92,7 @@ class Reordering:
         headings += [_("Days of supply"), _("Sold"), _("Days of sales")]
         headings += [_("Available") if visit.location else _("Available at all locations")]
         headings += [_("Not sellable"), _("Backordered"), _("Sold, but not in the books")]
-        return Table("reorder", headings, cooperatively(rows()))
+        return FilteredRows("reorder", headings, cooperatively(rows()))
 
     async def _sales(self, visit: Visit) -> RecentSales:
         if not visit.stock.is_current:
@@ -115,13 +115,13 @@ def _search_text(visit: Visit) -> str:
     return visit.query.get("q", "").strip()[:_SEARCH_CHARS_MAX]
 
 
-async def _matching_supplies(visit: Visit, sales: RecentSales) -> list[Supply]:
+async def _matching_supplies(visit: Visit, sales: RecentSales) -> list[ReorderRow]:
     return await supplies(visit.stock.copy, sales, visit.location, _search_text(visit))
 
 
 async def supplies(
     copy: StockCopy, sales: RecentSales, location: str, text: str = ""
-) -> list[Supply]:
+) -> list[ReorderRow]:
     """Return the items in demand that match a text: the shortest supply first, then by sales."""
     closed = sorted(name for name in copy.locations if not copy.is_sellable(name))
     sent_by_sku = await _sent_by_depot(copy, sales, location)
@@ -147,7 +147,7 @@ async def supplies(
         period = _period(copy, sales, sku, location, closed)
         days = _days_of_supply(item, stock.available, sold + sent, period)
         unsellable = _unsellable_units(copy, sku, closed)
-        rows.append(Supply(days, stock, sold, unsellable, _in_tenths(period), sent))
+        rows.append(ReorderRow(days, stock, sold, unsellable, _in_tenths(period), sent))
     return sorted(rows, key=lambda row: (row.days, -row.sold, row.stock.item.sku))
 
 

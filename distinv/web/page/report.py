@@ -17,7 +17,7 @@ from distinv.files.export.report import StockReport
 from distinv.model import Item, Period
 from distinv.web.page.history import chosen_days
 from distinv.web.page.language import FormError
-from distinv.web.page.listing import Row, Table, cooperatively
+from distinv.web.page.listing import FilteredRows, Row, cooperatively
 from distinv.web.page.visit import PageRoute, Visit
 
 
@@ -33,7 +33,7 @@ async def _form(visit: Visit) -> Response:
     return visit.render("report", 200, time_zone=local_zone_name())
 
 
-async def table(visit: Visit) -> Table:
+async def table(visit: Visit) -> FilteredRows:
     _ = visit.language
     since, until = chosen_days(visit)
     dated_by = _dated_by(visit)
@@ -61,7 +61,7 @@ async def table(visit: Visit) -> Table:
     }
     headings = [labels[column] for column in report.headings()]
     period = await period_of(backend_of(visit.client), since, until, dated_by)
-    return Table("report", headings, cooperatively(_rows(report, location)), period)
+    return FilteredRows("report", headings, cooperatively(_rows(report, location)), period)
 
 
 def _dated_by(visit: Visit) -> Literal["booking", "event"]:

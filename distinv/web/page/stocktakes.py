@@ -22,8 +22,8 @@ from distinv.model import Count, CountLine, Item
 from distinv.web.page import counting, header, queued
 from distinv.web.page.language import FormError
 from distinv.web.page.listing import (
+    FilteredRows,
     Row,
-    Table,
     cooperatively,
     page_number,
     scanned_sku,
@@ -233,7 +233,7 @@ async def _apply(visit: Visit, number: int) -> Response:
     return await visit.booked(receipt, "/ui/stocktake", id=number)
 
 
-async def table(visit: Visit) -> Table:
+async def table(visit: Visit) -> FilteredRows:
     """Return the counted lines for a download, or a sheet on which to count the others."""
     _ = visit.language
     count = await visit.client.get_count(visit.number("id"), timeout=READ_TIMEOUT_S)
@@ -256,8 +256,10 @@ async def table(visit: Visit) -> Table:
         if uncounted.skus is None:
             raise FormError(uncounted.problem)
         rows = cooperatively(blank(uncounted.skus))
-        return Table(f"stocktake-{count.id}-uncounted", headings, rows)
-    return Table(f"stocktake-{count.id}", [*headings, _("Difference")], cooperatively(counted()))
+        return FilteredRows(f"stocktake-{count.id}-uncounted", headings, rows)
+    return FilteredRows(
+        f"stocktake-{count.id}", [*headings, _("Difference")], cooperatively(counted())
+    )
 
 
 def _expected(visit: Visit, count: Count, sku: str) -> int:

@@ -18,7 +18,7 @@ from distinv.web.page.booked_rows import SIDE_EFFECTS, BookedRow, combined
 from distinv.web.page.booking import Booking, read_booking
 from distinv.web.page.language import FormError
 from distinv.web.page.listing import ROWS, page_number
-from distinv.web.page.movements import ItemRow, with_items
+from distinv.web.page.movements import ItemPageRow, with_items
 from distinv.web.page.returns import returned_units
 from distinv.web.page.visit import PageRoute, Visit, new_key
 
@@ -61,7 +61,7 @@ async def _show(visit: Visit) -> Response:
     )
 
 
-async def _lines_with_items(visit: Visit, booking: Booking) -> list[ItemRow]:
+async def _lines_with_items(visit: Visit, booking: Booking) -> list[ItemPageRow]:
     """Return a row for each of `booking.lines`, and for each unit that the command used there.
 
     A sale never uses two, because a new unit starts without stock. Its lines keep their numbers.
@@ -71,7 +71,7 @@ async def _lines_with_items(visit: Visit, booking: Booking) -> list[ItemRow]:
         if row.entry.kind not in SIDE_EFFECTS:
             levels[item, row.entry.location].append(row)
     numbers = {(line.sku, line.location): number for number, line in enumerate(booking.lines)}
-    lines = [ItemRow(combined(rows), item) for (item, _), rows in levels.items()]
+    lines = [ItemPageRow(combined(rows), item) for (item, _), rows in levels.items()]
     return sorted(lines, key=lambda line: numbers[line.item.sku, line.row.entry.location])
 
 

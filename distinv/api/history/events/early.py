@@ -12,7 +12,7 @@ from collections import Counter
 from distinv.api.backend import Backend
 from distinv.api.history.commands import PastCommand
 from distinv.api.history.events.table import Event
-from distinv.api.history.movements import Movement
+from distinv.api.history.movements import LedgerMovement
 from distinv.inventory.protocol.history import LastCount
 
 UNKNOWN_TIME = -(2**63)
@@ -34,7 +34,7 @@ class EarlyEvents:
         self._count_before: dict[int, LastCount | None] = {}
         """The last count that such a level had before. Protocol 3 did not record it."""
 
-    def note_overwrite(self, movement: Movement, event: Event) -> None:
+    def note_overwrite(self, movement: LedgerMovement, event: Event) -> None:
         if not self.start_seq or event.time_us < self.start_us:
             return
         self._overwritten.add(event.level)
@@ -43,7 +43,7 @@ class EarlyEvents:
             if movement.effect.recounts:
                 self._count_before[event.level] = movement.effect.recounts[movement.line].before
 
-    def is_counted_early(self, movement: Movement) -> bool:
+    def is_counted_early(self, movement: LedgerMovement) -> bool:
         """Return whether an `ALREADY_COUNTED` line is due to a count before the start."""
         return self.start_seq > 0 and movement.balance.level not in self._counted
 
@@ -70,7 +70,7 @@ class EarlyEvents:
 
     # --- hooks for a `TrialStart`, which can give way to an earlier one -------------------------
 
-    def note_unread_mistake(self, command: PastCommand, movement: Movement) -> None:
+    def note_unread_mistake(self, command: PastCommand, movement: LedgerMovement) -> None:
         """Note that a command corrects one that precedes the start."""
 
     def note_correction(self, event: Event) -> None:

@@ -13,7 +13,7 @@ from distinv.api.history.commands import PastCommand
 from distinv.api.history.counts import latest_counts
 from distinv.api.history.events.early import UNKNOWN_TIME, EarlyEvents
 from distinv.api.history.events.table import Event
-from distinv.api.history.movements import Movement
+from distinv.api.history.movements import LedgerMovement
 from distinv.api.history.reading import read_command
 from distinv.inventory.protocol.causes import ADJUSTED, COUNTED
 
@@ -53,7 +53,7 @@ class TrialStart(EarlyEvents):
             self._need(self.start_us if event.time_us == UNKNOWN_TIME else event.time_us)
         return super().add(event, units)
 
-    def note_overwrite(self, movement: Movement, event: Event) -> None:
+    def note_overwrite(self, movement: LedgerMovement, event: Event) -> None:
         super().note_overwrite(movement, event)
         self._places[event.level] = movement.balance.sku, movement.balance.location
         if event.is_count or event.time_us == event.entered_us:
@@ -61,7 +61,7 @@ class TrialStart(EarlyEvents):
         if event.time_us <= self._early_levels.get(event.level, UNKNOWN_TIME):
             self._corrected_levels.add(event.level)
 
-    def note_unread_mistake(self, command: PastCommand, movement: Movement) -> None:
+    def note_unread_mistake(self, command: PastCommand, movement: LedgerMovement) -> None:
         seq = movement.effect.reverses
         self._early_levels[movement.balance.level] = command.time_us
         if movement.breakdown.keys() <= {ADJUSTED, COUNTED}:

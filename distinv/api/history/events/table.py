@@ -62,7 +62,7 @@ class Event(msgspec.Struct, gc=False):
     """For an echo, the `time_us` and `recorded_seq` of the event that it repeats."""
 
 
-class Part(NamedTuple):
+class EventPart(NamedTuple):
     """The change that one command made to an event, by booking or correcting it."""
 
     event: Event
@@ -70,8 +70,8 @@ class Part(NamedTuple):
     overwrites: int = 0
     """The value that the command gave to `Event.overwrites`, or 0 if it left that alone."""
 
-    def inverse(self) -> Part:
-        return Part(self.event, -self.units, -self.overwrites)
+    def inverse(self) -> EventPart:
+        return EventPart(self.event, -self.units, -self.overwrites)
 
 
 class EventTable:
@@ -91,21 +91,21 @@ class EventTable:
         )
         self._unwritten.clear()
 
-    def parts(self, seq: int, level: int) -> list[Part]:
+    def parts(self, seq: int, level: int) -> list[EventPart]:
         """Return what a command did at a level. Parts of the same event share one `Event`."""
         self._write()
         key = seq, level
         rows = self._database.execute("SELECT * FROM events WHERE seq = ? AND level = ?", key)
         parts = []
         for event in starmap(Event, rows):
-            parts.append(Part(event, event.booked, IN_FORCE if event.overwrites else 0))
+            parts.append(EventPart(event, event.booked, IN_FORCE if event.overwrites else 0))
         corrected: dict[int, Event] = {}
         for units, overwrites, *row in self._database.execute(_CORRECTED_EVENTS, key):
             event = Event(*row)
-            parts.append(Part(corrected.setdefault(event.id, event), units, overwrites))
+            parts.append(EventPart(corrected.setdefault(event.id, event), units, overwrites))
         return parts
 
-    def correct(self, seq: int, entered_us: int, part: Part) -> None:
+    def correct(self, seq: int, entered_us: int, part: EventPart) -> None:
         """Change an event, and record that change in case the command at `seq` is reversed."""
         event = part.event
         event.units += part.units

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections import defaultdict
 from typing import NamedTuple
 
-from distinv.files.parsing.marked_cells import Unreadable, error_cell
+from distinv.files.parsing.marked_cells import UnreadableCell, error_cell
 
 _ERROR_CODES = {0: "#NULL!", 7: "#DIV/0!", 15: "#VALUE!", 23: "#REF!", 29: "#NAME?", 36: "#NUM!"}
 
@@ -26,7 +26,7 @@ class Marks:
     """The special cells and rows of one sheet."""
 
     def __init__(self) -> None:
-        self.unreadable: defaultdict[int, dict[int, Unreadable]] = defaultdict(dict)
+        self.unreadable: defaultdict[int, dict[int, UnreadableCell]] = defaultdict(dict)
         """Unreadable cells by row and column."""
         self.merged: defaultdict[int, list[MergedArea]] = defaultdict(list)
         """The merged cells that begin in each row."""

@@ -9,7 +9,7 @@ import re
 from collections import defaultdict
 from itertools import product
 
-from distinv.files.parsing.marked_cells import UNSAVED_FORMULA, Unreadable, error_cell
+from distinv.files.parsing.marked_cells import UNSAVED_FORMULA, UnreadableCell, error_cell
 from distinv.files.parsing.sheet_marks.marks import Marks, MergedArea
 from distinv.files.parsing.sheet_marks.markup import Attributes, parse
 
@@ -74,7 +74,7 @@ class _ContentHandler:
             for row, column in product(self._rows, self._columns):
                 self._marks.unreadable[row][column] = mark
 
-    def _unreadable_mark(self) -> Unreadable | None:
+    def _unreadable_mark(self) -> UnreadableCell | None:
         """Return a mark if the current cell holds an error, or a formula without a result.
 
         Such a cell would otherwise look empty, and its line would be skipped instead of rejected.
