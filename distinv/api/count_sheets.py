@@ -9,20 +9,18 @@ Lines are sent in the order of their SKUs. After a failure, one SKU thus says wh
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 from uuid import uuid4
 
-from attrs import evolve
 from msgspec.structs import replace
 
 from distinv.api import query_builders
 from distinv.api.arguments import Timeout
 from distinv.api.backend import Backend
 from distinv.api.builders.base import Call
+from distinv.api.compat.split_sheets import RunQuery, last_part
 from distinv.api.locations import with_outcome
-from distinv.api.query_builders import PreparedQuery
 from distinv.api.splitting import is_too_much_work, send_in_parts
 from distinv.api.unused_times import warn_of_unused_times
 from distinv.api.values import Resolution, last_count_lines
@@ -42,16 +40,12 @@ from distinv.inventory.protocol.commands import (
     RecordCount,
     parse_session_key,
 )
-from distinv.inventory.protocol.compatibility import effects_of
 from distinv.inventory.protocol.hashes import payload_hash
-from distinv.inventory.protocol.outcomes import Accepted
 from distinv.inventory.protocol.queries import KeyStatus
 from distinv.inventory.protocol.rejections import Reason, error_of, reason_of, with_reason
 from distinv.inventory.protocol.rules import LIMITS
-from distinv.inventory.protocol.split_sheets import LAST_HALF, is_mark, key_of_half, reason_of_mark
+from distinv.inventory.protocol.split_sheets import key_of_half, reason_of_mark
 from distinv.model import MAIN, CountLine
-
-_RunQuery: TypeAlias = Callable[[PreparedQuery[Any]], Awaitable[Any]]
 
 _NEEDS_KEY = (
     "Too much has been booked since then to add these lines in one command. Pass an idempotency "
@@ -242,7 +236,7 @@ class _Recording:
                     raise
 
 
-async def resolve_parts(backend: Backend, found: Resolution, query: _RunQuery) -> Resolution:
+async def resolve_parts(backend: Backend, found: Resolution, query: RunQuery) -> Resolution:
     """Replace a mark, which proves only the first line, with the outcome of the sheet's last part.
 
     Servers do this themselves since release 0.5, but an older one may answer during an upgrade.
@@ -254,21 +248,10 @@ async def resolve_parts(backend: Backend, found: Resolution, query: _RunQuery) -
         raise OutcomeUnknown(_INCOMPLETE, idempotency_key=found.key)
     if not _may_read(backend):
         return found
-    last = found
-    while isinstance(last.outcome, Accepted) and await _is_mark(last.outcome, query):
-        key = key_of_half(last.key, last.outcome.seq, LAST_HALF)
-        last = await query(query_builders.resolve(key))
-        if last.outcome is None:
-            raise OutcomeUnknown(_INCOMPLETE, idempotency_key=found.key)
-    return evolve(last, key=found.key)
-
-
-async def _is_mark(accepted: Accepted, query: _RunQuery) -> bool:
-    """Look for the reason of a mark in the history, if the command has counted a single line."""
-    if not any(len(stocktake.lines) == 1 for stocktake in accepted.counts):
-        return False
-    history = await query(query_builders.command_at(accepted.seq))
-    return any(is_mark(effects_of(row)) for row in history.rows)
+    last = await last_part(found, query)
+    if last is None:
+        raise OutcomeUnknown(_INCOMPLETE, idempotency_key=found.key)
+    return last
 
 
 def _may_read(backend: Backend) -> bool:

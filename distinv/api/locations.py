@@ -1,4 +1,4 @@
-"""Client-side logic for `put_location`: the fallback for older servers, and the warning.
+"""The warning that `put_location` has made a location sellable again.
 
 This module does no I/O.
 """
@@ -6,21 +6,13 @@ This module does no I/O.
 from __future__ import annotations
 
 import warnings
-from collections.abc import Iterable
 from typing import Any, TypeVar
 
 from attrs import evolve
 
 from distinv.api.builders.base import Call
 from distinv.api.caller_warnings import frames_to_caller
-from distinv.inventory.protocol.commands import (
-    DeleteLocation,
-    EnsureLocation,
-    Operation,
-    PutLocation,
-)
 from distinv.inventory.protocol.outcomes import Accepted
-from distinv.model import Location
 
 T = TypeVar("T")
 
@@ -31,29 +23,6 @@ class LocationReopenedWarning(UserWarning):
     Pass `sellable=None` to leave an existing location unchanged, or `sellable=True` if the change
     is intended.
     """
-
-
-def needs_fallback(call: Call[Any]) -> bool:
-    """Return whether the command contains `EnsureLocation`, which older servers do not support."""
-    return any(isinstance(each, EnsureLocation) for each in call.operations)
-
-
-def without_ensure(call: Call[T], existing: Iterable[Location]) -> Call[T]:
-    """Replace each `EnsureLocation` with an equivalent `PutLocation`, which older servers
-    support.
-    """
-    sellable = {each.name: each.sellable for each in existing}
-    operations: list[Operation] = []
-    for each in call.operations:
-        if isinstance(each, EnsureLocation):
-            operations.append(PutLocation(each.name, sellable.get(each.name, True), each.about))
-            continue
-        if isinstance(each, PutLocation):
-            sellable[each.name] = each.sellable
-        elif isinstance(each, DeleteLocation):
-            sellable.pop(each.name, None)
-        operations.append(each)
-    return evolve(call, operations=tuple(operations))
 
 
 def with_outcome(call: Call[T]) -> Call[tuple[T, Accepted]]:

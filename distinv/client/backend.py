@@ -25,8 +25,8 @@ from distinv.api import query_builders
 from distinv.api.arguments import Timeout, seconds_of
 from distinv.api.backend import WINDOW, Backend, ServerProtocols, Step
 from distinv.api.calls import Call
+from distinv.api.compat.locations import needs_fallback, without_ensure
 from distinv.api.count_sheets import resolve_parts
-from distinv.api.locations import needs_fallback, without_ensure
 from distinv.api.query_builders import PreparedQuery
 from distinv.api.values import RejectionError, Resolution
 from distinv.api.watching import Watch

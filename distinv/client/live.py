@@ -26,10 +26,11 @@ from distinv.api.backend import backend_of, check_inventory
 from distinv.api.stock_copy import RECENT_ROWS, StockCopy
 from distinv.api.watching import Watch, WatchToken
 from distinv.client.client import InventoryClient
+from distinv.client.compat.stock_lists import read_claims
 from distinv.client.driver import LOGGER
 from distinv.client.follower_pages import FollowerPages
 from distinv.client.status import UNREACHABLE, KnownServer, names_and_addresses
-from distinv.client.stock_lists import read_claims, read_lists
+from distinv.client.stock_lists import read_lists
 from distinv.client.watchdog import Watchdog
 from distinv.config import SECOND
 from distinv.errors import (

@@ -6,7 +6,6 @@ Released pickles name this module, so it cannot move.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from itertools import combinations
 from typing import NamedTuple
 
 from attrs import field, frozen
@@ -19,6 +18,7 @@ from distinv._util.times import (
 )
 from distinv.api.json_values import WIDE_ID
 from distinv.client.admin.plugin_differences import chosen_plugins, missing_plugins, mixed_plugins
+from distinv.client.compat.state_digests import differing_states
 from distinv.client.routing.servers import Server, host_and_port
 from distinv.entry import NodeId
 from distinv.model import datetime_of
@@ -503,21 +503,7 @@ def store_problems(replies: Sequence[StatusReply]) -> tuple[str, ...]:
             messages.pop(reply.node, None)
     if messages:
         return tuple(sorted(messages.values()))
-    return _differing_states(replies)  # Older servers do not compare their states themselves.
-
-
-def _differing_states(replies: Sequence[StatusReply]) -> tuple[str, ...]:
-    """Return a message for each pair of servers whose states differ after the same entry."""
-    # A fork explains a difference, and has its own message.
-    comparable = [reply for reply in replies if reply.state_digest and not reply.forks]
-    messages = []
-    for one, other in combinations(comparable, 2):
-        is_same_entry = one.cluster_id == other.cluster_id and one.applied == other.applied
-        if is_same_entry and one.state_digest != other.state_digest:
-            messages.append(
-                f"{one.name} and {other.name} have different states at entry {one.applied}"
-            )
-    return tuple(messages)
+    return differing_states(replies)  # Older servers do not compare their states themselves.
 
 
 def low_disk(replies: Sequence[StatusReply]) -> tuple[str, ...]:

@@ -1,11 +1,10 @@
-"""The lists that fill a new `StockCopy`, with fallbacks for the servers of earlier releases.
+"""The lists that fill a new `StockCopy`.
 
 Levels and reorder points stay in their wire format, because there can be a million of them.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from contextlib import suppress
 from functools import partial
 from typing import Any
@@ -14,14 +13,12 @@ from distinv.api import paging, query_builders
 from distinv.api.query_builders import PreparedQuery
 from distinv.api.reorder_points import thresholds_after
 from distinv.api.stock_copy import StockCopy
+from distinv.client.compat.stock_lists import read_claims, read_summed_reorder_points
 from distinv.client.follower_pages import FollowerPages
 from distinv.errors import InvalidRequest, VersionMismatch
-from distinv.inventory.protocol.outcomes import LevelRow, ReservationRow
+from distinv.inventory.protocol.outcomes import LevelRow
 from distinv.inventory.protocol.queries import LevelListQuery
-from distinv.model import LowStock, Page, ReservationState
-
-_SUMMED_ROWS = 250
-"""Size of a page for which an older server adds up the levels of every item."""
+from distinv.model import Page, ReservationState
 
 
 async def read_lists(pages: FollowerPages, copy: StockCopy, *, with_claims: bool) -> None:
@@ -46,38 +43,12 @@ async def read_lists(pages: FollowerPages, copy: StockCopy, *, with_claims: bool
     await _read_reorder_points(pages, copy)
 
 
-async def read_claims(
-    pages: FollowerPages,
-    copy: StockCopy,
-    states: Iterable[ReservationState] = ("committed", "waiting"),
-) -> None:
-    """Add the claims of tills to a copy. This lists every reservation in the given states."""
-    for state in states:
-        await pages.read(partial(_reservations_after, state), copy.till_claims.update)
-
-
 async def _read_reorder_points(pages: FollowerPages, copy: StockCopy) -> None:
     """Read the reorder points with the best query that the servers know."""
-
-    def add(page: Page[LowStock]) -> None:
-        for row in page:
-            if row.reorder_point is not None:
-                copy.reorder_points[row.sku] = row.reorder_point
-
     with suppress(InvalidRequest, VersionMismatch):  # The query needs protocol 5.
         await pages.read(thresholds_after, copy.reorder_points.update)
         return
-    with suppress(InvalidRequest, VersionMismatch):  # The query needs protocol 3.
-        await pages.read(partial(query_builders.list_reorder_points, "", limit=_SUMMED_ROWS), add)
-        return
-    await pages.read(partial(query_builders.list_low_stock, "", limit=_SUMMED_ROWS), add)
-
-
-def _reservations_after(
-    state: ReservationState, cursor: Any
-) -> PreparedQuery[Page[ReservationRow]]:
-    query = query_builders.list_reservations(state, after=cursor, limit=paging.PAGE_ROWS).query
-    return PreparedQuery(query, lambda answer: Page(answer.reservations, answer.next, answer.seq))
+    await read_summed_reorder_points(pages, copy)
 
 
 def _levels_after(cursor: Any) -> PreparedQuery[Page[LevelRow]]:

@@ -46,26 +46,6 @@ def unquoted(key: str) -> str:
     return _ESCAPE.sub(r"\1", found[1]) if found else key
 
 
-def quoted(key: str) -> str:
-    return '"{}"'.format(key.replace("\\", "\\\\").replace('"', '\\"'))
-
-
-async def key_to_use(client: InventoryClient, sent: str, *, is_import: bool = False) -> str:
-    """Return the idempotency key without its surrounding quotes.
-
-    As an exception, return the quoted key if an older release already stored it with the quotes. A
-    retry is then still recognized.
-    """
-    key = unquoted(sent)
-    if key != sent:
-        # An import stores a key for each batch. If the import has run, the key of batch 0 or batch
-        # 1 exists.
-        for stored in (f"{sent}:0", f"{sent}:1") if is_import else (sent,):
-            if await is_stored(client, stored):
-                return sent
-    return key
-
-
 async def is_stored(client: InventoryClient, key: str) -> bool:
     with suppress(InvalidRequest):  # The quotes can make a key too long.
         found = await backend_of(client).query(query_builders.resolve(key))

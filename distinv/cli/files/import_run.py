@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 
 from attrs import evolve
 
+from distinv.cli.compat.remembered import load_old_mappings
 from distinv.cli.connection import with_client
 from distinv.cli.files.confirming import Dialog, Unattended
 from distinv.cli.files.remembering import NextFile, Remembered
@@ -94,7 +95,7 @@ def _import_first(
     """Import the first file of its kind under a name."""
     if options.layout:
         return _Result(_import(options, given), is_confirmed=True)
-    old_mappings = remembered.old_mappings()
+    old_mappings = load_old_mappings(remembered.name)
     mappings = old_mappings
     is_known_name = bool(remembered.other_kinds())
     if is_known_name:

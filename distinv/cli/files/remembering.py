@@ -13,9 +13,9 @@ from pathlib import Path
 from typing import Any, get_args
 from urllib.parse import quote
 
-import msgspec
 from attrs import evolve, frozen
 
+from distinv.cli.compat.remembered import GUESSED_FROM_CELLS, load_old_mappings, unrecorded_roles
 from distinv.errors import InvalidRequest
 from distinv.files.parsing.encodings import is_valid
 from distinv.files.parsing.workbook import sheets
@@ -28,8 +28,6 @@ from distinv.files.reviewing.saved_layouts import config_folder
 from distinv.layout import IGNORE, Layout
 from distinv.model import Question
 
-_GUESSED_FROM_CELLS = (IGNORE, "direction", "status", "date", "lot")
-"""The roles that an import can give to a column whose heading it does not know."""
 _MOVEMENT_MEANINGS = ("in", "out", "skip")
 _ORDER_MEANINGS = ("sold", "cancel", "return", "skip")
 
@@ -62,15 +60,6 @@ class Remembered:
     def load(self) -> Layout | None:
         """Return the saved layout, if there is one. Raises InvalidRequest."""
         return Layout.load(self.path) if os.path.exists(self.path) else None
-
-    def old_mappings(self) -> dict[str, dict[str, str]]:
-        """Return the `columns` and `statuses` that releases up to 0.3 saved, for all kinds."""
-        mappings = {}
-        for argument in ("columns", "statuses"):
-            mapping = _read_mappings(config_folder() / f"{argument}.json").get(self.name)
-            if mapping:
-                mappings[argument] = mapping
-        return mappings
 
     def other_kinds(self) -> list[Layout]:
         """Return the readable layouts that have this name, but another kind."""
@@ -135,7 +124,7 @@ class NextFile:
             return None
         if draft.questions:
             raise asking(*draft.questions)
-        kept_roles = _unrecorded_roles(saved, questions) | decided_roles
+        kept_roles = unrecorded_roles(saved, questions) | decided_roles
         # The import itself derives the location from the sheet, or asks about the title.
         suggested = evolve(draft.layout, location=None)
         return carried_over(saved, suggested, kept_roles)
@@ -166,11 +155,11 @@ class NextFile:
         from distinv.files.suggesting.draft import roles_by_heading
 
         by_heading = roles_by_heading(list(layout.columns), layout.kind, self.locations)
-        mapped = roles_in(layout, self.remembered.old_mappings().get("columns", {}))
+        mapped = roles_in(layout, load_old_mappings(self.remembered.name).get("columns", {}))
         decided = {}
         for label, role in layout.columns.items():
             entry = f"columns.{label}"
-            possible_guesses = [by_heading[label]] if label in by_heading else _GUESSED_FROM_CELLS
+            possible_guesses = [by_heading[label]] if label in by_heading else GUESSED_FROM_CELLS
             is_unexplained = role not in possible_guesses and not layout.is_guess(entry)
             if layout.is_decision(entry) or label in mapped or is_unexplained:
                 decided[label] = role
@@ -207,24 +196,3 @@ def _without_outdated_settings(layout: Layout, questions: Sequence[Question]) ->
     entries = layout.entries()
     guessed = {entry: value for entry, value in layout.guessed.items() if entry in entries}
     return evolve(layout, guessed=guessed)
-
-
-def _unrecorded_roles(layout: Layout, questions: Sequence[Question]) -> dict[str, str]:
-    """Return the roles that release 0.4 may have guessed or been given, unless now in question."""
-    in_question = {question.subject for question in questions}
-    roles = {}
-    for label, role in layout.columns.items():
-        is_unrecorded = role in _GUESSED_FROM_CELLS and not layout.is_guess(f"columns.{label}")
-        if is_unrecorded and label not in in_question:
-            roles[label] = role
-    return roles
-
-
-def _read_mappings(path: Path) -> dict[str, dict[str, str]]:
-    """Return the saved mappings in a file, by name. Raises InvalidRequest."""
-    try:
-        if not path.exists():
-            return {}
-        return msgspec.json.decode(path.read_bytes(), type=dict[str, dict[str, str]])
-    except (OSError, msgspec.DecodeError) as error:
-        raise InvalidRequest(f"cannot read {path}: {error}. Fix or delete the file") from None

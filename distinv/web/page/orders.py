@@ -12,7 +12,8 @@ from distinv.api.compat.till_claims import is_claim
 from distinv.api.history.features import Feature
 from distinv.errors import DistinvError, InvalidRequest, ReservationClosed, UnknownReservation
 from distinv.model import MAIN, Cursor, Item, Level, Line, Page, Reservation, ReservationState
-from distinv.web.page import header, queued, till_claims
+from distinv.web.page import header, queued
+from distinv.web.page.compat import claims
 from distinv.web.page.language import FormError
 from distinv.web.page.listing import (
     Fetch,
@@ -83,7 +84,7 @@ async def _order(visit: Visit) -> Response:
     visit.stop_if_unchanged(visit.stock.copy.position)
     order = await _read(visit)
     if is_claim(order):
-        return till_claims.show(visit, order)
+        return claims.show(visit, order)
     lines = _lines_of(visit, order)
     page, pages = page_number(visit, len(lines), _LINES)
     missing_first = sorted(lines, key=lambda line: not line.missing)
@@ -110,7 +111,7 @@ async def _advance(visit: Visit) -> Response:
     commands = {"commit": client.commit, "cancel": client.release}
     order = await _read(visit)
     if is_claim(order):
-        return await till_claims.release(visit, order)
+        return await claims.release(visit, order)
     shown = visit.form.get("version", "")
     try:
         if action not in (*commands, "ship"):

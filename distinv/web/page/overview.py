@@ -10,11 +10,11 @@ from typing import NamedTuple, get_args
 from attrs import evolve
 from starlette.responses import Response
 
-from distinv.api.compat.till_claims import is_open_claim
 from distinv.api.stock_copy import Order, Selection, StockCopy
 from distinv.errors import DistinvError
-from distinv.model import MAIN, Change, ChangeLine, Item, Reservation
+from distinv.model import MAIN, Change, ChangeLine, Item
 from distinv.web.page.booked_rows import SIDE_EFFECTS
+from distinv.web.page.compat.claims import leaves_claim
 from distinv.web.page.listing import ROWS, FilteredRows, Row, cooperatively, page_number
 from distinv.web.page.visit import PageRoute, Visit
 
@@ -88,7 +88,7 @@ async def _overview(visit: Visit) -> Response:
         pages=pages,
         rows=[stock_of(copy, item, chosen.location) for item in items],
         recent=list(islice(_recent_changes(copy, chosen.location), RECENT)),
-        leaves_claim=_leaves_claim,
+        leaves_claim=leaves_claim,
         moved_lines=_moved_lines,
         states_stock=_states_stock,
         servers_are_well=_are_servers_well(visit),
@@ -126,12 +126,6 @@ def _states_stock(change: Change, line: ChangeLine) -> bool:
         for entry in change.entries
         if entry.sku == line.sku and entry.location == line.location
     )
-
-
-def _leaves_claim(change: Change) -> bool:
-    """Return whether a change has opened a till's claim, or changed one that is still open."""
-    reservations = [subject for subject in change.subjects if isinstance(subject, Reservation)]
-    return any(map(is_open_claim, reservations))
 
 
 async def _elections(visit: Visit) -> list[str]:

@@ -253,7 +253,7 @@ async def test_language_follows_the_browser_until_one_is_chosen(shop):
 
 def test_every_page_text_has_a_german_translation():
     folder = Path(page.__file__).parent
-    source = "".join(p.read_text("utf-8") for p in [*folder.glob("*.py"), *folder.rglob("*.html")])
+    source = "".join(p.read_text("utf-8") for p in [*folder.rglob("*.py"), *folder.rglob("*.html")])
     german, labels = LANGUAGES["de"].texts, {each.label for each in MOVEMENTS.values()}
     assert set(re.findall(r'\b(?:_|self)\(\s*"(.*?)"', source)) | labels == set(german)
     for english, text in german.items():
