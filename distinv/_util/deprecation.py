@@ -69,7 +69,7 @@ def renamed_members(**names: str) -> Callable[[_Class], _Class]:
     """
 
     def decorate(cls: _Class) -> _Class:
-        type.__setattr__(cls, "_renamed_members", names)  # For `pickles`.
+        type.__setattr__(cls, "_renamed_members", names)  # For `compat.pickles`.
         for old, new in names.items():
             setattr(cls, old, _member_alias(cls, old, new))
         fields = {field.name for field in getattr(cls, "__attrs_attrs__", ())}

@@ -85,7 +85,7 @@ class BookedUnits(_Record, frozen=True):
 
 
 class Claim(_Record, frozen=True):
-    """A backorder of release 0.7; see `claims`."""
+    """A backorder of release 0.7; see `compat.claims`."""
 
     id: int
     seq: int

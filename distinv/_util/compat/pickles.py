@@ -1,4 +1,7 @@
-"""Loading of values that an earlier release pickled, for example into a cache or a task queue."""
+"""Loading of values that an earlier release pickled, for example into a cache or a task queue.
+
+Every release from 0.1 on needs this for the classes that have gained or renamed a field since.
+"""
 
 from typing import Any
 

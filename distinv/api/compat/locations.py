@@ -1,4 +1,4 @@
-"""The fallback of `put_location` for older servers."""
+"""The fallback of `put_location` for servers of releases 0.1 and 0.2."""
 
 from __future__ import annotations
 

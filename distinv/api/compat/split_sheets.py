@@ -1,4 +1,4 @@
-"""Resolve the key of a count sheet that was sent in parts."""
+"""Resolve the key of a count sheet that was sent in parts, on servers before release 0.5."""
 
 from __future__ import annotations
 

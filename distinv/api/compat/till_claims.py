@@ -1,4 +1,7 @@
-"""The claims of tills: backorders for goods that are sold, but not in the books."""
+"""The claims of tills: backorders for goods that are sold, but not in the books.
+
+Only tills of release 0.7 make claims. They stay open after an upgrade.
+"""
 
 from __future__ import annotations
 

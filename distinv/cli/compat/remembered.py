@@ -1,4 +1,4 @@
-"""The mappings and layouts that `--remember` saved in earlier releases."""
+"""The files of `--remember`: mappings of releases 0.2 and 0.3, and layouts of release 0.4."""
 
 from __future__ import annotations
 

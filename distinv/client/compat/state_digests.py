@@ -1,4 +1,4 @@
-"""Compare the states of servers that do not compare them themselves."""
+"""Compare the states of servers before release 0.4, which do not compare them themselves."""
 
 from __future__ import annotations
 

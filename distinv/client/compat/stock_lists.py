@@ -1,4 +1,7 @@
-"""The lists of a new `StockCopy` that only earlier releases need."""
+"""The lists of a new `StockCopy` that only earlier releases need.
+
+Tills of release 0.7 make claims. Servers before release 0.5 cannot list reorder points alone.
+"""
 
 from __future__ import annotations
 

@@ -4,7 +4,8 @@ The origin of each `ignore` decides what follows from a doubt:
 
 - A decision is never doubted.
 - A guess raises the question that an import without a layout would raise.
-- An entry of unknown origin may be the answer to that very question. See `unknown_origins`.
+- An entry of unknown origin may be the answer to that very question.
+  See `files.compat.unknown_origins`.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Idempotency keys that were stored with their quotes."""
+"""Idempotency keys that the HTTP server of release 0.2 stored with their quotes."""
 
 from __future__ import annotations
 

@@ -1,8 +1,10 @@
-"""Prove from the history which unit an item had.
+"""Prove from the history which unit an item had under release 0.1 or 0.2.
 
 Protocols 1 and 2 did not record former units, so the server marks an item as *doubtful* if it may
 have changed under them. The item's next change then usually proves its unit. Otherwise, its
 previous change does.
+
+Servers before release 0.5 also need this search, for an item that they cannot send with a level.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Show and release a till's claim.
+"""Show and release a claim, which only a till of release 0.7 makes.
 
 Only the till may fulfill its claim, because only the till knows the time of the sale.
 """
