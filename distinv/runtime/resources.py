@@ -26,9 +26,9 @@ from distinv.errors import ConfigError, CorruptLog, StorageError
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.snapshot import Snapshot
 from distinv.multicast.api import MulticastFactory
+from distinv.runtime.compat.older_data_dirs import affiliation_in_archives
 from distinv.runtime.data_dir import old_data, own_files
 from distinv.runtime.data_dir.affiliation_file import (
-    affiliation_in_archives,
     read_affiliation,
     save_affiliation,
 )

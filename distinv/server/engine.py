@@ -34,8 +34,8 @@ from distinv.server.admin.leaving import Leaving
 from distinv.server.applier import Applier
 from distinv.server.backend import Backend, consensus_backend
 from distinv.server.background_jobs import BackgroundJob
-from distinv.server.clients.handler import for_protocol
 from distinv.server.clients.watchers import Watchers
+from distinv.server.compat.older_clients import for_protocol
 from distinv.server.context import Context, LeadershipView
 from distinv.server.effects import Effects
 from distinv.server.log.cluster_settings import SettingsProposer

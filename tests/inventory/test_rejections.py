@@ -16,8 +16,8 @@ from distinv.api import calls
 from distinv.api.values import rejection_error
 from distinv.errors import InsufficientStock, UpgradeNeeded
 from distinv.inventory.apply.machine import StateMachine
+from distinv.inventory.compat.protocol_2 import outcome_for_protocol_2
 from distinv.inventory.database.schema import TABLES_VERSION
-from distinv.inventory.protocol.compatibility import outcome_for_protocol_2
 from distinv.inventory.protocol.outcomes import (
     Accepted,
     CodedRejection,

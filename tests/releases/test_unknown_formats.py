@@ -16,14 +16,14 @@ from distinv.errors import (
     StorageError,
     VersionMismatch,
 )
-from distinv.inventory.protocol import history
-from distinv.inventory.protocol.commands import NO_METADATA, Metadata
-from distinv.inventory.protocol.compatibility import (
+from distinv.inventory.compat.protocol_2 import (
     PROTOCOL_2_FIELDS,
-    effects_of,
     outcome_for_protocol_2,
     query_result_for_protocol_2,
 )
+from distinv.inventory.protocol import history
+from distinv.inventory.protocol.commands import NO_METADATA, Metadata
+from distinv.inventory.protocol.compatibility import effects_of
 from distinv.inventory.protocol.history import Effect, Kind, LineEffect, decode_effects
 from distinv.inventory.protocol.outcomes import (
     Accepted,

@@ -17,7 +17,7 @@ from distinv.entry import NO_BALLOT, Ballot, EntryKind, NodeId, make_entry
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol.outcomes import CodedRejection, TextRejection
 from distinv.inventory.protocol.queries import decode_query_result
-from distinv.server.clients.handler import for_protocol
+from distinv.server.compat.older_clients import for_protocol
 from distinv.server.log.cluster_settings import SettingsProposer
 from distinv.sharedlog.relay import Relay
 from distinv.testing.virtual_hosts import Server

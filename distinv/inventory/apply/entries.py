@@ -31,6 +31,7 @@ from distinv.entry import NO_BALLOT, Ballot, Entry, EntryKind, SnapshotHead, Vot
 from distinv.errors import InvalidRequest, StorageError, StoreDamaged, TooManyLines, UpgradeNeeded
 from distinv.inventory.apply.archiving import remove_archived, use_horizon
 from distinv.inventory.apply.execution import Execution
+from distinv.inventory.compat.protocol_8_movements import check_reports
 from distinv.inventory.database.connection import StoreConnection
 from distinv.inventory.database.contents import RepeatedCommits, StoreState, write_state
 from distinv.inventory.database.damage import is_damage
@@ -41,7 +42,6 @@ from distinv.inventory.ledger.ledger_index import expiry_cutoff
 from distinv.inventory.protocol.commands import (
     Command,
     check_command,
-    check_reports,
     decode_command,
     decode_command_untrusted,
     is_from_later_release,

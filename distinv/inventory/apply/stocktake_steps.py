@@ -5,7 +5,7 @@ Released logs replay through these functions. To change a rule, give the old pro
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Iterator
 from typing import TypeAlias
 
 from msgspec.structs import replace
@@ -14,6 +14,7 @@ from distinv._util.work import reporting_work
 from distinv.inventory.apply import stocktake_rows
 from distinv.inventory.apply.amounts import Amounts
 from distinv.inventory.apply.holds import release
+from distinv.inventory.apply.timeline import Count
 from distinv.inventory.apply.transaction import (
     OperationRejected,
     Transaction,
@@ -22,7 +23,7 @@ from distinv.inventory.apply.transaction import (
     shortage_rejection,
     shortages,
 )
-from distinv.inventory.apply.units import check_counted_unit
+from distinv.inventory.apply.units import check_counted_unit, has_same_unit
 from distinv.inventory.protocol.commands import (
     AddToCount,
     ApplyCount,
@@ -188,3 +189,23 @@ def close_as_applied(transaction: Transaction, row: CountRow) -> CountRow:
     """Close a stocktake. Return the effect's subject, which reports the superseded lines."""
     closed = stocktake_rows.close(transaction, row, CountState.APPLIED)
     return replace(closed, lines=tuple([line for line in row.lines if line.superseded]))
+
+
+def comparable_lines(
+    transaction: Transaction, location: str, lines: Iterable[CountLineRow]
+) -> Iterator[tuple[LevelCell, CountLineRow]]:
+    """Yield the lines that can be placed in the history of their level, each with that level."""
+    tables = transaction.tables
+    if tables.find_location(location) is None:
+        return
+    for line in reporting_work(lines):
+        if not line.seq:
+            continue  # A line of protocol 2 has no seq or time.
+        item = tables.find_item(line.sku)
+        if item is None:
+            continue
+        last = tables.last_counts.get((line.sku, location))
+        if last is not None and Count.of_line(line).is_tied_with(Count.of_last(last)):
+            continue  # Protocol 3 did not record the order of the counts within one command.
+        if has_same_unit(line, item):
+            yield tables.level(line.sku, location), line

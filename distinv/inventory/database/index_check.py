@@ -6,12 +6,12 @@ from collections.abc import Iterator
 
 from distinv._util.progress import tracked
 from distinv.config import Limits
+from distinv.inventory.compat.older_stores import keys_forgotten_to, table_problems
 from distinv.inventory.database.contents import Database, StoreState
 from distinv.inventory.database.replay import tracked_records
 from distinv.inventory.ledger.ledger_blocks import LedgerReader
 from distinv.inventory.ledger.ledger_index import LedgerIndex, key_use, references_of
-from distinv.inventory.protocol.history import KeyUse, Record
-from distinv.inventory.state.keys import keys_forgotten_to
+from distinv.inventory.protocol.history import KeyUse
 
 
 def index_problems(database: Database, state: StoreState, limits: Limits) -> Iterator[str]:
@@ -21,7 +21,7 @@ def index_problems(database: Database, state: StoreState, limits: Limits) -> Ite
     indexed_after = state.seq if state.indexed_after is None else state.indexed_after
     forgotten_to = keys_forgotten_to(database, state)
     for record in tracked_records("checking the references", database, last=indexed_after):
-        yield from _table_problems(database, record, forgotten_to)
+        yield from table_problems(database, record, forgotten_to)
     if state.indexed_after is None:
         return
     index = LedgerIndex(database, indexed_after)
@@ -52,17 +52,3 @@ def _key_table_problems(
             key_use(record) != KeyUse(key, digest) or record.time_us not in (0, time_us)
         ):
             yield f"key {key!r} does not match the ledger row at seq {seq}"
-
-
-def _table_problems(database: Database, record: Record, forgotten_to: int) -> Iterator[str]:
-    """Check that a record from before schema 5 is in the tables of keys and references."""
-    use, seq = key_use(record), record.seq
-    if use is not None and seq > forgotten_to:
-        # If the key expired and was used again, the table has only the later use.
-        select = "SELECT 1 FROM keys WHERE key = ? AND seq >= ?"
-        if database.execute(select, (use.key, seq)).fetchone() is None:
-            yield f"key {use.key!r} of seq {seq} is missing from the key table"
-    for reference in {effect.about.reference for effect in record.effects} - {""}:
-        select = "SELECT 1 FROM ledger_references WHERE reference = ? AND seq = ?"
-        if database.execute(select, (reference, seq)).fetchone() is None:
-            yield f"seq {seq} is missing from the reference index"

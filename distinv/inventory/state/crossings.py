@@ -47,22 +47,6 @@ def mark_crossed(tables: Tables, search: Search, after: str = "") -> str:
     return skus[-1] if len(skus) == CROSSED_AT_ONCE else ""
 
 
-def search_all(tables: Tables, after: str) -> Iterator[str]:
-    """The search of protocols up to 4, which also finds signals that earlier commands have left."""
-    sellable = {cell.name for cell in tables.unsorted_locations() if cell.sellable}
-    level: Row | None = ("",)
-    for sku, reorder_point, signals in tables.database.thresholds.after((after,)):
-        if level is not None and level[0] < sku:
-            levels = tables.database.levels.scan((sku,))
-            level = next(levels, None)
-        available = 0.0  # Earlier releases add floats, and all servers must agree.
-        while level is not None and level[0] == sku:
-            available += tables.available_in(level) * (level[1] in sellable)
-            level = next(levels, None)
-        if signals_of(available, reorder_point) != signals:
-            yield sku
-
-
 class SearchAffected:
     """The search among the items that one command has affected.
 

@@ -16,7 +16,8 @@ from typing import NamedTuple
 
 from distinv.config import KEYS_MAX_BEFORE_PROTOCOL_3, NO_KEY_LIMIT, Limits
 from distinv.errors import StoreDamaged
-from distinv.inventory.database.contents import Database, StoreState
+from distinv.inventory.compat.older_stores import keys_forgotten_to
+from distinv.inventory.database.contents import StoreState
 from distinv.inventory.ledger.ledger_index import expiry_cutoff, key_hash, key_use
 from distinv.inventory.state.key_filter import KeyFilter
 from distinv.inventory.state.tables import Tables
@@ -35,18 +36,6 @@ class KeyRow(NamedTuple):
 def lost_key(digest: bytes) -> str:
     """Return the name under which a salvage stores a key of which only the hash remains."""
     return f"\0{digest.hex()}"  # No real key contains NUL.
-
-
-def keys_forgotten_to(database: Database, state: StoreState) -> int:
-    """Return the seq after which all keys are still stored.
-
-    For older files that do not record this value, return the seq just before the oldest stored key.
-    This works because keys expire in order.
-    """
-    if state.keys_forgotten_to is not None:
-        return state.keys_forgotten_to
-    (oldest,) = database.execute("SELECT min(seq) FROM keys").fetchone()
-    return state.seq if oldest is None else int(oldest) - 1
 
 
 class KeyTable:

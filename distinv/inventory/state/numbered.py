@@ -13,8 +13,8 @@ import msgspec
 from msgspec.structs import astuple
 
 from distinv.errors import StoreDamaged
+from distinv.inventory.compat.protocol_2 import PROTOCOL_2_FIELDS, in_protocol_2
 from distinv.inventory.database.table import Row, Table
-from distinv.inventory.protocol.compatibility import PROTOCOL_2_FIELDS, in_protocol_2
 from distinv.inventory.protocol.outcomes import CountRow, ReservationRow, without_empty_memo
 from distinv.inventory.protocol.rejections import Reason
 from distinv.inventory.state.horizon import NO_HORIZON

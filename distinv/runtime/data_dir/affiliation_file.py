@@ -11,7 +11,6 @@ from pathlib import Path
 
 from distinv.entry import NodeId
 from distinv.errors import StorageError
-from distinv.runtime.data_dir.old_data import reset_reasons
 from distinv.runtime.data_dir.small_files import save_text
 from distinv.server.peers.affiliation import Affiliation
 from distinv.storage.failures import disk_failure
@@ -44,11 +43,3 @@ def read_affiliation(data_dir: Path) -> Affiliation | None:
         )
     cluster_id, *ids = [int(line.split()[1], 16) for line in text.splitlines()]
     return Affiliation(cluster_id, tuple(map(NodeId, ids)))
-
-
-def affiliation_in_archives(data_dir: Path) -> Affiliation:
-    """Return the affiliation of a directory from release 0.5 or earlier, which has no such file."""
-    affiliation = Affiliation()
-    for reason in reset_reasons(data_dir):
-        affiliation = affiliation.after(reason)
-    return affiliation

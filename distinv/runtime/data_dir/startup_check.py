@@ -15,9 +15,10 @@ from collections.abc import Callable
 
 from attrs import evolve
 
-from distinv.entry import EntryKind, SnapshotHead, decode_voters
+from distinv.entry import SnapshotHead
 from distinv.errors import CorruptLog, StorageError, StoreDamaged
 from distinv.inventory.apply.machine import StateMachine
+from distinv.runtime.compat.older_data_dirs import learn_voters
 from distinv.runtime.snapshots import Snapshots
 from distinv.storage.api import BaseRecord, Recovered
 
@@ -74,7 +75,7 @@ def reconcile(
         )
     if position.index == 0:
         return recovered, None
-    _learn_voters(machine, recovered, base)
+    learn_voters(machine, recovered, base)
     if hash_at(recovered, position.index) == position.hash:
         return recovered, None
     voters = machine.voters
@@ -108,18 +109,3 @@ def hash_at(recovered: Recovered, index: int) -> bytes | None:
         if index <= before + len(recovered.entries)
         else None
     )
-
-
-def _learn_voters(machine: StateMachine, recovered: Recovered, base: int) -> None:
-    """Copy the voter set from the journal if the store has none. Older releases did not store
-    it.
-    """
-    if machine.voters is not None:
-        return
-    for entry in reversed(recovered.entries[: machine.position.index - base]):
-        if entry.kind == EntryKind.VOTERS:
-            machine.learn_voters(entry.index, entry.ballot, decode_voters(entry.payload))
-            return
-    if recovered.base is not None:
-        at = recovered.base
-        machine.learn_voters(at.voters_index, at.voters_ballot, at.voters)

@@ -22,10 +22,11 @@ from distinv._util.progress import tracked
 from distinv._util.reading import copy_file
 from distinv._util.scratch import scratch_dir
 from distinv.config import Limits
-from distinv.entry import ORIGIN, EntryKind, Position, decode_voters
+from distinv.entry import Position
 from distinv.errors import ConfigError, CorruptLog, StorageError
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.file import sync_directory
+from distinv.runtime.compat.older_data_dirs import learn_voters_at_rest
 from distinv.runtime.data_dir.applied_file import applied_index
 from distinv.runtime.data_dir.keyring_file import KEYRING_FILE
 from distinv.runtime.data_dir.own_files import JOURNAL, foreign_paths
@@ -304,18 +305,9 @@ def _copy_with_journal(data_dir: Path, copy: Path) -> None:
     with reporting_crashes(), closing(StateMachine(str(copy))) as machine:
         entries = _tail_after(data_dir, machine.position).entries
         if machine.position.index and machine.voters is None:
-            _learn_voters(machine, data_dir)
+            learn_voters_at_rest(machine, data_dir)
         for entry in tracked("applying the journal", entries, lambda: len(entries)):
             machine.apply(entry)
-
-
-def _learn_voters(machine: StateMachine, data_dir: Path) -> None:
-    """Add the voters to a store from before schema 2, whose journal was never compacted."""
-    applied = read_tail(data_dir / JOURNAL, ORIGIN).entries[: machine.position.index]
-    for entry in reversed(applied):
-        if entry.kind == EntryKind.VOTERS:
-            machine.learn_voters(entry.index, entry.ballot, decode_voters(entry.payload))
-            return
 
 
 @contextmanager

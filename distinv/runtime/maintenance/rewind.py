@@ -24,6 +24,7 @@ from distinv._util.times import format_time
 from distinv.api.arguments import time_us_of
 from distinv.entry import EntryKind, make_entry
 from distinv.errors import ConfigError, StorageError
+from distinv.inventory.compat.older_stores import keys_forgotten_to
 from distinv.inventory.database.contents import Database, StoreState, read_state
 from distinv.inventory.database.replay import Replay, tracked_records
 from distinv.inventory.database.schema import open_second
@@ -32,7 +33,6 @@ from distinv.inventory.ledger.ledger_blocks import LAST_SEQ, LedgerReader
 from distinv.inventory.protocol.history import Kind
 from distinv.inventory.protocol.outcomes import CountRow, ReservationRow
 from distinv.inventory.state.horizon import Horizon, Salvage
-from distinv.inventory.state.keys import keys_forgotten_to
 from distinv.inventory.state.numbering import SkippedRange, is_lost
 from distinv.model import datetime_of
 from distinv.runtime.maintenance.derived_rows import (

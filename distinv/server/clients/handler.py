@@ -22,10 +22,9 @@ from distinv.server.clients.forwarding import Forwardable, Forwarder
 from distinv.server.clients.permissions import Permissions
 from distinv.server.clients.reads import ClientReads
 from distinv.server.context import Context
-from distinv.server.store.machine import CommandResult, Machine
+from distinv.server.store.machine import CommandResult
 from distinv.wire.batch import CloseSession, LogCommand, OpenCommand, SessionCommand
 from distinv.wire.messages import (
-    Answer,
     EndSession,
     Message,
     OpenSession,
@@ -580,22 +579,3 @@ class ClientHandler:
                 del self._opening[nonce]
                 self.outbox.append((waiter.client, SessionOpened(nonce, session)))
         self.reads.serve()
-
-
-# --- older clients ------------------------------------------------------------------------------
-# Older clients receive responses in a format that they can read. Responses are converted as they
-# are sent, so that the replicated state does not depend on the client's version.
-
-_REASONS_SINCE = {"permission_denied": Since.CLAIMS, "store_damaged": Since.ROW_CHECKSUMS}
-
-
-def for_protocol(protocol: int, message: Any, machine: Machine) -> Any:
-    """Return the message, converted to a client's protocol version if necessary."""
-    kind = type(message)
-    if kind is RequestNotAppended and protocol < _REASONS_SINCE.get(message.reason, 0):
-        return replace(message, reason="invalid_request")
-    if kind is Reply and protocol < Since.MARKS:
-        return replace(message, result=machine.result_for_protocol_2(message.result))
-    if kind is Answer and protocol < Since.MARKS:
-        return replace(message, result=machine.query_result_for_protocol_2(message.result))
-    return message

@@ -22,8 +22,9 @@ from distinv.entry import ORIGIN, Ballot, EntryKind, NodeId, make_entry
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol.commands import decode_command_untrusted
 from distinv.server.admin.requests import AdminRequests
-from distinv.server.clients.handler import ClientHandler, for_protocol
+from distinv.server.clients.handler import ClientHandler
 from distinv.server.clients.permissions import SECOND_US
+from distinv.server.compat.older_clients import for_protocol
 from distinv.server.context import LeadershipView
 from distinv.wire.batch import (
     ClusterSettings,

@@ -1,0 +1,1 @@
+"""Code that only earlier releases need. Each module names those releases."""
