@@ -1,5 +1,7 @@
 """Refuses the reports by event date that a client before protocol 8 would get wrong.
 
+Clients of releases up to 0.7 need this module.
+
 That client treats an open shortfall as a part of the level's last count or overwrite, or else of
 its stock at the end of the archive. A short sale today would thus change a past month. It also
 applies the five-minute rule to exact times, and so may subtract a sale that a count contains.

@@ -1,4 +1,7 @@
-"""Keys and references in the stores from before the hash indexes."""
+"""Keys and references in the stores from before the hash indexes.
+
+Stores that were written by releases 0.1 and 0.2 need this module.
+"""
 
 from __future__ import annotations
 

@@ -1,5 +1,7 @@
 """Detects the undo of an import that a client before protocol 8 would book wrongly.
 
+Clients of releases up to 0.7 need this module.
+
 An undo must skip a level that has since been overwritten. These clients check that only where the
 import changed `on_hand`, and so not where all of its units went into a shortfall.
 """

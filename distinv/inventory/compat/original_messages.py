@@ -1,5 +1,7 @@
 """Rejection messages in the wording of the first release.
 
+Logs of release 0.1, and clients of releases 0.1 and 0.2, need this module.
+
 Protocol 1 stores formatted messages in the replicated state, so they must be identical on every
 server. Clients of earlier releases also keep receiving this wording. Never change these templates.
 """

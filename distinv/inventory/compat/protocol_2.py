@@ -1,4 +1,7 @@
-"""Outcomes, query results and stored rows in the form of protocol 2."""
+"""Outcomes, query results and stored rows in the form of protocol 2.
+
+Clients, logs and servers of releases 0.1 and 0.2 need this module.
+"""
 
 from __future__ import annotations
 

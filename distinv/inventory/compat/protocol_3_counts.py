@@ -1,5 +1,7 @@
 """The rules for physical counts up to protocol 3, which old logs need. Never change them.
 
+Logs and servers of releases up to 0.3 need this module.
+
 `counting` and `stocktake` have the current rules. Here, a count is compared with the stock when it
 is entered, even if it is back-dated. Protocols 1 and 2 knew no time of a count at all. Protocol 3
 remembers each level's last count, and the one before it.

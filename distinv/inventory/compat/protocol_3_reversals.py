@@ -1,5 +1,7 @@
 """The rules for reversals up to protocol 3, which old logs need. Never change them.
 
+Logs and servers of releases up to 0.3 need this module.
+
 `reversals` has the current rules. Here, a command has one allowance per level, which is its net
 change there, and reversing a reversal restores no allowance. Protocol 3 added partial reversals,
 returns and late movements.

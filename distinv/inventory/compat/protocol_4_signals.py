@@ -1,4 +1,7 @@
-"""The search for stock signals that reads every reorder point."""
+"""The search for stock signals that reads every reorder point.
+
+Logs and servers of releases up to 0.4 need this module.
+"""
 
 from __future__ import annotations
 

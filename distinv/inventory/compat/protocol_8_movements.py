@@ -1,4 +1,7 @@
-"""The rejection of reported movements that protocol 8 knows only as requests."""
+"""The rejection of reported movements that protocol 8 knows only as requests.
+
+Logs and servers of release 0.8 need this module.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Stocktakes that were open during the upgrade to protocol 4."""
+"""Stocktakes that were open during the upgrade to protocol 4.
+
+Lines that were recorded by releases up to 0.3 need this module.
+"""
 
 from __future__ import annotations
 

@@ -1,5 +1,7 @@
 """The levels at which claims of tills wait, derived from the open reservations.
 
+Only tills of release 0.7 make claims.
+
 Such a level may be empty in the books although its goods are being sold, so a stocktake must not
 overlook it. The level of a committed claim has stock anyway.
 """

@@ -1,5 +1,7 @@
 """Query results for the clients before protocol 8, which do not know shortfalls.
 
+Clients of releases up to 0.7 need this module.
+
 These clients would take a `SHORTFALL` effect for an adjustment that the sender asked for. They get
 it as `ALREADY_COUNTED`, the only movement that they know to be a side effect. The new fields are
 removed, because an unknown field makes their decoding many times slower.

@@ -4,8 +4,8 @@ An effect of an unknown kind is converted to known kinds, based on what the effe
 conversion is generic, so new operations need no code here. Stock changes are preserved, so the
 client still computes the correct stock.
 
-Clients that support protocol 3 do this translation themselves. For older clients, the server
-translates the data and removes any newer fields. Shortfalls need more; see `without_shortfalls`.
+Clients that support protocol 3 do this translation themselves. For older clients, the server does
+it in `compat.protocol_2`. Shortfalls need more; see `compat.without_shortfalls`.
 """
 
 from __future__ import annotations

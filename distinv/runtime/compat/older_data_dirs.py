@@ -1,4 +1,7 @@
-"""Recovery of the facts that older data directories do not record."""
+"""Recovery of the facts that older data directories do not record.
+
+Releases up to 0.5 saved no affiliation. Stores of schema 1, before release 0.1, have no voters.
+"""
 
 from __future__ import annotations
 

@@ -1,5 +1,7 @@
 """Responses in a format that older clients can read.
 
+Clients of releases up to 0.3 need this module.
+
 Responses are converted as they are sent, so that the replicated state does not depend on the
 client's version.
 """

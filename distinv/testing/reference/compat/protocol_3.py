@@ -1,5 +1,7 @@
 """The rules for counts and reversals up to protocol 3. Old logs need them, so they never change.
 
+Histories of releases up to 0.3 need this module.
+
 These protocols did not recompute a level from its history. They kept a list of its counts, and
 asked whether any of them had seen a movement. `shelf` and `corrections` have today's rules.
 """
