@@ -104,7 +104,7 @@ def test_undo_of_orders_that_share_an_item_is_indexed_without_tracing(history, m
     history.run(calls.receive(dict.fromkeys(skus, 2)))
     orders = zip([*skus, skus[1]], "ABC")
     batch = history.run(*[calls.purchase({sku: 1}, reference=number) for sku, number in orders])
-    monkeypatch.delattr(inheritance_index, "Tracer")
+    monkeypatch.delattr(inheritance_index, "ReversalTracer")
     undo = history.run(reverse(batch))
     assert seqs_of(history, "A") == [batch, undo]
 

@@ -150,7 +150,7 @@ def test_only_the_first_subscriber_pays_for_facts(monkeypatch):
     history = stocked()
     history.run(reverse(history.run(sell(3))))
     first = to_json(watched(history))
-    monkeypatch.delattr(ledger_facts, "Tracer")
+    monkeypatch.delattr(ledger_facts, "ReversalTracer")
     assert to_json(watched(history)) == to_json(ledger(history)) == first
 
 
@@ -384,7 +384,7 @@ def test_watching_a_plain_undo_traces_no_line(monkeypatch, protocol, reference):
     for seq in (sold, unchanged, moved, delivery):
         history.run(reverse(seq, reference=reference))
     expected = to_json(ledger(history))
-    traced = recorded_calls(monkeypatch, ledger_facts, "Tracer")
+    traced = recorded_calls(monkeypatch, ledger_facts, "ReversalTracer")
     assert to_json(watched(history)) == expected
     assert traced == []
     assert to_json(ledger(history)) == expected
