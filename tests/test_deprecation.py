@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import ast
 import sys
-from importlib import import_module
+from importlib import import_module, reload
 from inspect import iscoroutinefunction, signature
+from pathlib import Path
 from types import ModuleType
 
 import anyio
@@ -13,6 +15,21 @@ from attrs import evolve
 
 import distinv
 from distinv._util.deprecation import deprecated_aliases, renamed_members
+
+RELEASED_CALLS = """
+Accepted Any BUILDERS Backend Call Callable Command CommandOptions Count CountBelowCommitted Generic
+IMPLICIT_TRUE InsufficientStock InvalidRequest Iterable LIMITS LineRow Lines Literal MAIN
+OPEN_ATTEMPTS Operation OutcomeUnknown Receipt Reservation Sequence Sourcing T T_co Timeout
+TooManyLines TypeVar TypedDict UUID Unpack accepted_or_raise adjust amend annotations apply_count
+as_happened backorder call_of cast catalog checked_key commands commit concerns_holds datetime
+delete_item delete_location discard_count evolve exact_int execute explain_open_orders extend flag
+frozen fulfill is_sheet is_text may_ignore_time metadata_of msgspec open_count outcomes purchase
+put_item put_location query_builders reading_replayed_result receipt_of receive record_count
+record_sheet release remove_from_count reservations reserve reverse rows_of send send_observed
+set_on_hand set_reorder_point set_thresholds ship sourcing_of stock stocktakes text text_id
+timedelta together transfer warn_if_ended warn_if_not_restocked warn_if_reopened
+warn_of_doubtful_corrections warn_of_ended_receipt warn_of_unused_times with_defaults with_outcome
+"""
 
 
 def test_old_calls_module_warns_and_names_its_replacement() -> None:
@@ -29,6 +46,30 @@ def test_star_import_from_a_moved_module_still_works() -> None:
     with pytest.warns(DeprecationWarning, match="is deprecated"):
         exec("from distinv.inventory.calls import *", namespace)
     assert namespace["receive"] is distinv.calls.receive
+
+
+def test_old_calls_module_offers_exactly_the_released_names() -> None:
+    namespace: dict[str, object] = {}
+    with pytest.warns(DeprecationWarning, match="is deprecated"):
+        exec("from distinv.inventory.calls import *", {}, namespace)
+    assert sorted(namespace) == RELEASED_CALLS.split()
+
+
+def test_old_calls_module_does_not_gain_new_names(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("distinv.api.calls.new_helper", object(), raising=False)
+    old_calls = reload(import_module("distinv.inventory.calls"))
+    assert "new_helper" not in dir(old_calls)
+
+
+def test_stub_of_old_calls_module_has_exactly_the_released_names() -> None:
+    stub = Path(distinv.__file__).parent / "inventory/calls.pyi"
+    names = set()
+    for node in ast.walk(ast.parse(stub.read_text("utf-8"))):
+        if isinstance(node, ast.alias):
+            names.add(node.asname)
+        elif isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store):
+            names.add(node.id)
+    assert names == set(RELEASED_CALLS.split())
 
 
 @pytest.fixture

@@ -29,8 +29,10 @@ def deprecated_aliases(
     name, unless `warn` is false.
 
     Call this at the end of the module, and pass the module's `__name__`. `names` maps each old name
-    to its new name. A new name in another module is written as a dotted path. If the whole module
-    has moved, list the new modules in `moved_to`, with the preferred module first.
+    to its new name. A new name in another module is written as a dotted path.
+
+    Do not use `moved_to`, which aliases every name of other modules and so grows with them. It
+    remains because public modules export this function.
 
     Type checkers do not see the aliases, unless the module also imports them under `TYPE_CHECKING`.
     """

@@ -1,5 +1,108 @@
-from distinv.api.builders.catalog import *  # noqa: F403
-from distinv.api.builders.reservations import *  # noqa: F403
-from distinv.api.builders.stock import *  # noqa: F403
-from distinv.api.builders.stocktakes import *  # noqa: F403
-from distinv.api.calls import *  # noqa: F403
+from collections.abc import Callable as Callable
+from collections.abc import Iterable as Iterable
+from collections.abc import Sequence as Sequence
+from datetime import datetime as datetime
+from datetime import timedelta as timedelta
+from typing import Any as Any
+from typing import Generic as Generic
+from typing import Literal as Literal
+from typing import TypedDict as TypedDict
+from typing import TypeVar as TypeVar
+from typing import Unpack as Unpack
+from typing import cast as cast
+from uuid import UUID as UUID
+
+import msgspec as msgspec
+from attrs import evolve as evolve
+from attrs import frozen as frozen
+
+from distinv.api import query_builders as query_builders
+from distinv.api.arguments import Timeout as Timeout
+from distinv.api.arguments import as_happened as as_happened
+from distinv.api.arguments import exact_int as exact_int
+from distinv.api.arguments import flag as flag
+from distinv.api.arguments import metadata_of as metadata_of
+from distinv.api.arguments import rows_of as rows_of
+from distinv.api.arguments import sourcing_of as sourcing_of
+from distinv.api.arguments import text as text
+from distinv.api.arguments import text_id as text_id
+from distinv.api.arguments import with_defaults as with_defaults
+from distinv.api.backend import Backend as Backend
+from distinv.api.builders import catalog as catalog
+from distinv.api.builders import reservations as reservations
+from distinv.api.builders import stock as stock
+from distinv.api.builders import stocktakes as stocktakes
+from distinv.api.builders.base import IMPLICIT_TRUE as IMPLICIT_TRUE
+from distinv.api.builders.base import CommandOptions as CommandOptions
+from distinv.api.builders.base import T_co as T_co
+from distinv.api.builders.base import call_of as call_of
+from distinv.api.builders.base import checked_key as checked_key
+from distinv.api.calls import BUILDERS as BUILDERS
+from distinv.api.calls import T as T
+from distinv.api.calls import send as send
+from distinv.api.calls import together as together
+from distinv.api.corrections import warn_of_doubtful_corrections as warn_of_doubtful_corrections
+from distinv.api.count_sheets import is_sheet as is_sheet
+from distinv.api.count_sheets import record_sheet as record_sheet
+from distinv.api.ended_reservations import warn_if_ended as warn_if_ended
+from distinv.api.ended_reservations import warn_of_ended_receipt as warn_of_ended_receipt
+from distinv.api.hold_attempts import OPEN_ATTEMPTS as OPEN_ATTEMPTS
+from distinv.api.hold_attempts import concerns_holds as concerns_holds
+from distinv.api.hold_attempts import send_observed as send_observed
+from distinv.api.locations import warn_if_reopened as warn_if_reopened
+from distinv.api.locations import with_outcome as with_outcome
+from distinv.api.open_orders import explain_open_orders as explain_open_orders
+from distinv.api.unused_times import may_ignore_time as may_ignore_time
+from distinv.api.unused_times import warn_of_unused_times as warn_of_unused_times
+from distinv.api.values import accepted_or_raise as accepted_or_raise
+from distinv.api.values import reading_replayed_result as reading_replayed_result
+from distinv.api.values import receipt_of as receipt_of
+from distinv.calls import Call as Call
+from distinv.calls import adjust as adjust
+from distinv.calls import amend as amend
+from distinv.calls import apply_count as apply_count
+from distinv.calls import backorder as backorder
+from distinv.calls import commit as commit
+from distinv.calls import delete_item as delete_item
+from distinv.calls import delete_location as delete_location
+from distinv.calls import discard_count as discard_count
+from distinv.calls import execute as execute
+from distinv.calls import extend as extend
+from distinv.calls import fulfill as fulfill
+from distinv.calls import open_count as open_count
+from distinv.calls import purchase as purchase
+from distinv.calls import put_item as put_item
+from distinv.calls import put_location as put_location
+from distinv.calls import receive as receive
+from distinv.calls import record_count as record_count
+from distinv.calls import release as release
+from distinv.calls import remove_from_count as remove_from_count
+from distinv.calls import reserve as reserve
+from distinv.calls import reverse as reverse
+from distinv.calls import set_on_hand as set_on_hand
+from distinv.calls import set_reorder_point as set_reorder_point
+from distinv.calls import set_thresholds as set_thresholds
+from distinv.calls import ship as ship
+from distinv.calls import transfer as transfer
+from distinv.errors import CountBelowCommitted as CountBelowCommitted
+from distinv.errors import InsufficientStock as InsufficientStock
+from distinv.errors import InvalidRequest as InvalidRequest
+from distinv.errors import OutcomeUnknown as OutcomeUnknown
+from distinv.errors import TooManyLines as TooManyLines
+from distinv.inventory.protocol import commands as commands
+from distinv.inventory.protocol import outcomes as outcomes
+from distinv.inventory.protocol.commands import Command as Command
+from distinv.inventory.protocol.commands import Operation as Operation
+from distinv.inventory.protocol.operations.lines import LineRow as LineRow
+from distinv.inventory.protocol.operations.lines import Sourcing as Sourcing
+from distinv.inventory.protocol.outcomes import Accepted as Accepted
+from distinv.inventory.protocol.rules import LIMITS as LIMITS
+from distinv.inventory.protocol.rules import is_text as is_text
+from distinv.model import MAIN as MAIN
+from distinv.model import Count as Count
+from distinv.model import Lines as Lines
+from distinv.model import Receipt as Receipt
+from distinv.model import Reservation as Reservation
+
+annotations: object
+warn_if_not_restocked = warn_of_doubtful_corrections
