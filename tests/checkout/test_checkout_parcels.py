@@ -233,6 +233,15 @@ def test_origin_of_a_late_parcel_is_not_guessed_beside_a_short_level(store, chai
         answer(chain, "shipped", ONE, occurred_at=left)
 
 
+def test_origin_of_a_late_parcel_is_not_guessed_beside_a_fully_reserved_level(store, chain, clock):
+    left = clock.later()
+    count(store, clock, 5)
+    chain.reserve(2, at("north", 5))
+    with pytest.raises(InvalidRequest, match="Give the line a location"):
+        answer(chain, "shipped", ONE, occurred_at=left)
+    assert (mugs(store), mugs(store, "north")) == ((5, 0), (5, 5))
+
+
 def test_only_a_request_warns_of_a_reservation_outside_its_locations(store, chain, caplog):
     pickup = Checkout(store, "web", locations=["north"])
     lines = chain.reserve(1, TWO)
