@@ -49,7 +49,8 @@ def coverage(session: nox.Session) -> None:
     # No branch may depend on the random tests, or on the commit's sample.
     random_tests = ["test_random_faults.py", "membership/test_bootstrap_schedules.py"]
     ignored = [f"--ignore=tests/core/{name}" for name in random_tests]
-    session.run("coverage", "run", "-m", "pytest", "--sample=all", *paths, *ignored)
+    quick_tests = ["-m", "not slow", "--sample=all"]
+    session.run("coverage", "run", "-m", "pytest", *quick_tests, *paths, *ignored)
     session.run("coverage", "report", "--fail-under=100", "--skip-covered")
 
 
@@ -107,10 +108,10 @@ def newest(session: nox.Session) -> None:
 
 @nox.session(default=False)
 def affected(session: nox.Session) -> None:
-    """Run the default tests that execute code which has changed since their last run."""
+    """Run the quick and costly tests that execute code which has changed since their last run."""
     session.install(*FOR_TESTS, "pytest-testmon>=2.2")
     # With the commit's sample, each commit would bring cases that testmon has not seen.
-    options = ["--testmon-forceselect", "--sample=affected", "-n", "auto"]
+    options = ["--testmon-forceselect", "--costly", "--sample=affected", "-n", "auto"]
     no_tests = 5
     session.run("python", "-m", "pytest", *options, *session.posargs, success_codes=[0, no_tests])
 

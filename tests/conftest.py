@@ -41,6 +41,8 @@ def _has_room(directory: str) -> bool:
 if "TMPDIR" not in os.environ and _has_room("/dev/shm"):
     os.environ["TMPDIR"] = tempfile.tempdir = "/dev/shm"
 
+_EXTENDED_FIXTURES = {"postgresql", "nats", "released"}
+
 _QUICK_PROGRAM = """
 import gc, sys
 gc.set_threshold(50_000)  # Otherwise, collections slow the imports down.
@@ -77,6 +79,12 @@ def pytest_runtest_teardown() -> Generator[None, None, None]:
         pytest.fail(f"tests must stay on loopback or in a namespace of their own; blocked: {calls}")
 
 
+def pytest_itemcollected(item: pytest.Function) -> None:
+    """Mark the tests of services and old releases as `extended`, by their folder or fixtures."""
+    if item.path.parent.name == "releases" or _EXTENDED_FIXTURES & set(item.fixturenames):
+        item.add_marker(pytest.mark.extended)
+
+
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
         "--regenerate",
@@ -89,8 +97,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_xdist_auto_num_workers(config: pytest.Config) -> Generator[None, int, int]:
     """Add one worker to `-n auto` for the slow tests, many of which wait for their servers."""
     cores = yield
-    is_quick = config.option.markexpr == "not slow" and not config.option.all
-    if is_quick or "PYTEST_XDIST_AUTO_NUM_WORKERS" in os.environ:
+    sweeps = config.pluginmanager.get_plugin("support.sweeps")
+    if sweeps.is_quick(config) or "PYTEST_XDIST_AUTO_NUM_WORKERS" in os.environ:
         return cores
     return cores + 1
 

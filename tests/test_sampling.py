@@ -1,10 +1,12 @@
-"""Tests of the sample that `support/sweeps.py` draws from parametrized tests."""
+"""Tests of how `support/sweeps.py` chooses tests, and samples their cases."""
 
 from __future__ import annotations
 
 import os
+import re
 import subprocess
 import sys
+import tomllib
 from pathlib import Path
 
 import pytest
@@ -30,6 +32,17 @@ def test_whole(seed): pass
 @pytest.mark.sampled
 @pytest.mark.parametrize("letter", sweep("abcdefghijklmn", default=2))
 def test_pool(letter): pass
+
+@pytest.mark.slow
+def test_costly(): pass
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", sweep(range(100), default=1))
+def test_costly_sweep(seed): pass
+
+@pytest.mark.slow
+@pytest.mark.extended
+def test_browser(): pass
 """
 
 
@@ -38,20 +51,21 @@ def collect(tmp_path_factory):
     folder = tmp_path_factory.mktemp("sampling")
     (folder / "test_cases.py").write_text(TESTS)
     environment = {"PYTHONPATH": str(Path(__file__).parent), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
+    project = tomllib.loads((Path(__file__).parents[1] / "pyproject.toml").read_text("utf-8"))
+    defaults = project["tool"]["pytest"]["ini_options"]["addopts"]
+    default_marks = defaults[defaults.index("-m") + 1]
 
     def collect(*options):
-        command = [sys.executable, "-m", "pytest", "-q", "-p", "support.sweeps", "--collect-only"]
+        command = [sys.executable, "-m", "pytest", "-q", "-p", "support.sweeps", "-rp"]
         output = subprocess.check_output(
-            [*command, "-m", "not slow", *options],
+            [*command, "-m", default_marks, *options],
             cwd=folder,
             env=os.environ | environment | {"PYTEST_ADDOPTS": ""},
             text=True,
         )
         cases = {}
-        for line in output.splitlines():
-            if line.startswith("test_cases.py::test_"):
-                name, _, case = line.removeprefix("test_cases.py::test_").partition("[")
-                cases.setdefault(name, []).append(case.rstrip("]"))
+        for name, case in re.findall(r"PASSED test_cases.py::test_(\w+)(.*)", output):
+            cases.setdefault(name, []).append(case.strip("[]"))
         return cases
 
     return collect
@@ -76,3 +90,31 @@ def test_sample_has_every_written_value_and_follows_its_name(collect):
 @pytest.mark.parametrize("option", ["--all", "test_cases.py::test_pinned"])
 def test_all_cases_run_on_request(collect, option):
     assert len(collect(option)["pinned"]) == 101
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("options", ["test_cases.py", ".", "--costly", "-p xdist.plugin -n1 ."])
+def test_named_path_runs_costly_tests_and_every_combination(collect, options):
+    cases = collect(*options.split())
+    assert "costly" in cases
+    assert "browser" not in cases
+    assert len(cases["stacked"]) == 12
+    assert cases["costly_sweep"] == ["0"]
+    assert len(cases["seeds"]) == 1
+    assert len(cases["pool"]) == 4
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("options", "expected"),
+    [
+        (["-o", "testpaths=test_cases.py"], {"whole"}),
+        (["-p", "xdist.plugin", "-n1"], {"whole"}),
+        ([".", "-m", "not slow"], {"whole"}),
+        ([".", "-m", "slow"], {"costly", "browser"}),
+        ([".", "--all"], {"whole", "costly", "browser"}),
+        (["test_cases.py::test_browser"], {"browser"}),
+    ],
+)
+def test_marks_follow_the_command_line(collect, options, expected):
+    assert collect(*options).keys() & {"whole", "costly", "browser"} == expected

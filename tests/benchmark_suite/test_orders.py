@@ -175,6 +175,7 @@ def history(tmp_path_factory: pytest.TempPathFactory) -> History:
     return History(100, tmp_path_factory.mktemp("cache"))
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("name", STOCK_SYSTEMS)
 def test_systems_have_the_same_history_and_ship_atomically(name: str, history: History) -> None:
     system = STOCK_SYSTEMS[name]

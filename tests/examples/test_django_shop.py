@@ -44,7 +44,9 @@ time.tzset()  # Django has switched the process to its default time zone.
 OPENING = {"MUG": 3, "VASE": 1}
 LAST_UNIT = {"VASE": 1}
 on_both_databases = pytest.mark.parametrize(
-    "database", ["sqlite", pytest.param("postgresql", marks=pytest.mark.slow)], indirect=True
+    "database",
+    ["sqlite", pytest.param("postgresql", marks=[pytest.mark.slow, pytest.mark.extended])],
+    indirect=True,
 )
 
 

@@ -213,7 +213,9 @@ def check(seed: int) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    "seeds", [range(10), pytest.param(range(10, 100), marks=pytest.mark.slow)], ids=str
+    "seeds",
+    [range(10), pytest.param(range(10, 100), marks=[pytest.mark.slow, pytest.mark.extended])],
+    ids=str,
 )
 def test_order_is_sold_once_in_all_partitions_or_none(seeds: range) -> None:
     for seed in seeds:

@@ -31,6 +31,7 @@ from distinv.testing.log_services.nats import NatsService
 
 pytestmark = [
     pytest.mark.slow,
+    pytest.mark.extended,
     pytest.mark.anyio,
     pytest.mark.skipif(not is_installed("nats"), reason="nats-server is not installed"),
 ]

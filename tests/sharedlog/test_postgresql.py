@@ -279,6 +279,7 @@ async def test_reading_blobs_fails_if_the_primary_has_lost_its_standbys(empty, c
             await empty.sql("ALTER SYSTEM RESET synchronous_standby_names", RELOAD)
 
 
+@pytest.mark.extended
 @pytest.mark.skipif(not is_installed("postgresql"), reason="postgresql is not installed")
 async def test_only_replicated_records_are_delivered(monkeypatch):
     async def append_fails():

@@ -38,6 +38,7 @@ def distinv(capsys):
 
 
 @pytest.mark.parametrize("kind", ["postgresql", "nats"], indirect=True)
+@pytest.mark.extended
 async def test_demo_survives_killed_server_and_log_service_failover(kind):
     async with log_service(kind) as service:
         command = [sys.executable, "-um", "distinv", "demo", "--orders=1000", "--log", service.url]
@@ -52,6 +53,7 @@ async def test_demo_survives_killed_server_and_log_service_failover(kind):
     assert demo.returncode == 0
 
 
+@pytest.mark.extended
 async def test_cli_restores_to_a_log_and_recovers_from_a_log_rollback(kind, distinv, tmp_path):
     with InventoryStore(tmp_path / "shop.db") as store:
         store.put_item("MUG")
@@ -78,6 +80,7 @@ async def test_cli_restores_to_a_log_and_recovers_from_a_log_rollback(kind, dist
             assert await servers.watcher.available("MUG") == 7
 
 
+@pytest.mark.extended
 @pytest.mark.skipif(not is_installed("nats"), reason="nats is not installed")
 async def test_short_torture_campaign_passes_on_nats():
     command = (

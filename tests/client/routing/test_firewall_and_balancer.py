@@ -122,6 +122,7 @@ def test_till_behind_a_firewall_sells_through_a_leader_kill(network: Namespaces)
 
 
 @pytest.mark.slow
+@pytest.mark.extended
 @pytest.mark.skipif(not STREAM.exists(), reason="nginx or its stream module is not installed")
 def test_client_behind_nginx_sells_and_reports_truthfully(
     network: Namespaces, tmp_path: Path

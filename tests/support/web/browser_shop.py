@@ -33,6 +33,7 @@ FULL_BROWSER = shutil.which("chromium") or shutil.which("google-chrome")
 CHROMIUM = shutil.which("chromium-headless-shell") or FULL_BROWSER
 IN_BROWSER = [
     pytest.mark.slow,
+    pytest.mark.extended,
     pytest.mark.skipif(CHROMIUM is None, reason="Chromium is not installed"),
 ]
 KEY = new_key()

@@ -291,6 +291,7 @@ async def nginx(folder, block, scheme):
 
 
 @pytest.mark.slow
+@pytest.mark.extended
 @needs_nginx
 @on_sockets
 async def test_default_nginx_config_grants_no_anonymous_rights(tmp_path):
@@ -302,6 +303,7 @@ async def test_default_nginx_config_grants_no_anonymous_rights(tmp_path):
 
 
 @pytest.mark.slow
+@pytest.mark.extended
 @needs_nginx
 @on_sockets
 @pytest.mark.parametrize(

@@ -18,6 +18,7 @@ from distinv.testing.processes import ServerProcesses
 
 pytestmark = [
     pytest.mark.slow,
+    pytest.mark.extended,
     pytest.mark.skipif(FULL_BROWSER is None, reason="Chromium is not installed"),
 ]
 expect.set_options(timeout=30_000)
