@@ -10,7 +10,7 @@ The rule and its filters are from draft-cardwell-iccrg-bbr-congestion-control (0
 A link is no TCP connection, so it departs from the draft in these ways, and in the constants below:
 
 - It begins with a full window and does not pace, so it has neither Startup nor a gain cycle. The
-  window applies once the current delay, filtered as in RFC 6817, shows that the link exceeds it.
+  window applies for good once the current delay, filtered as in RFC 6817, has shown a queue.
 - It lives for months, so each transfer measures the delay anew, as a new connection would.
 - Its acknowledgements are cumulative, so a repair stalls it like an application without data. The
   burst that follows could overflow the buffer again, so a loss also resets the filter of bunches.
@@ -27,7 +27,7 @@ from distinv.config import SECOND
 UNLIMITED = 1 << 62
 FLOOR_BYTES = 8 << 10
 """The smallest window."""
-_WINDOW_GAIN = 1.25
+_WINDOW_GAIN = 1.5
 """The draft has 2. Without pacing, all that exceeds the product waits in the line's buffer."""
 _FILTER_ROUNDS = 10
 _MIN_RTT_LIFETIME_US = 2_000_000
@@ -38,8 +38,8 @@ _PROBE_RTT_GAIN = 0.75
 """The draft keeps only four packets in flight, and its revision 02 half of the product."""
 _PROBE_RTT_US = 200_000
 _CURRENT_DELAY_SAMPLES = 4
-_FILLED_RTT_FACTOR = 1.5
-"""The window applies once the current delay exceeds this multiple of the shortest round trip."""
+_LIGHT_TRAFFIC_BYTES = 32 << 10
+"""With less in flight, a delay is probably jitter, and the rate is not that of the path."""
 
 
 class SendState(msgspec.Struct, frozen=True, kw_only=True):
@@ -109,6 +109,7 @@ class Bbr:
         else:
             self._update_aggregation(acked_bytes, now)
             self._update_min_rtt(now - sent.sent_at, now)
+            self._check_full_pipe(sent, flight_bytes, now)
         self._is_restarting = False
         if self._probe is not None:
             self._advance_probe(self._probe, sent, flight_bytes, now)
@@ -154,8 +155,12 @@ class Bbr:
         if rtt_us <= self._min_rtt_us or is_expired or self._is_restarting:
             self._min_rtt_us = rtt_us
             self._min_rtt_at = now
-        self._rtts_us.append(rtt_us)
-        if min(self._rtts_us) > _FILLED_RTT_FACTOR * self._delay_us():
+
+    def _check_full_pipe(self, sent: SendState, flight_bytes: int, now: int) -> None:
+        if sent.is_app_limited and flight_bytes <= _LIGHT_TRAFFIC_BYTES:
+            return
+        self._rtts_us.append(now - sent.sent_at)
+        if min(self._rtts_us) > _WINDOW_GAIN * self._delay_us():
             self._is_pipe_filled = True
 
     def _advance_probe(

@@ -4,7 +4,7 @@ from collections import deque
 
 import pytest
 
-from distinv.wire.bbr import FLOOR_BYTES, UNLIMITED, Bbr
+from distinv.wire.bbr import UNLIMITED, Bbr
 
 MS = 1_000
 SEGMENT_BYTES = 1_000
@@ -62,7 +62,7 @@ def test_own_queue_never_counts_as_the_delay_of_the_path() -> None:
     path = Path()
     path.run(10)
     windows = path.run(20)
-    assert max(windows) == 25_000 + SEGMENT_BYTES
+    assert max(windows) == 30_000 + SEGMENT_BYTES
     assert min(windows) == 15_000  # ProbeRTT
 
 
@@ -79,11 +79,19 @@ def test_a_few_late_acknowledgements_set_no_limit() -> None:
     assert set(path.run(3)) == {UNLIMITED}
 
 
+def test_delay_of_light_traffic_sets_no_limit() -> None:
+    path = Path(full_window_bytes=6_000)
+    path.is_app_limited = True
+    path.run(1)
+    path.rtt_us = 400 * MS
+    assert set(path.run(3)) == {UNLIMITED}
+
+
 def test_window_follows_a_longer_route_during_a_transfer() -> None:
     path = Path()
     path.run(10)
     path.rtt_us = 600 * MS
-    assert max(path.run(5)) == 76_000
+    assert max(path.run(5)) == 91_000
 
 
 def test_new_transfer_follows_a_longer_route_at_once() -> None:
@@ -91,13 +99,14 @@ def test_new_transfer_follows_a_longer_route_at_once() -> None:
     path.run(10)
     path.end_transfer()
     path.rtt_us = 600 * MS
-    assert path.run(0.1) == [76_000]
+    assert path.run(0.1) == [91_000]
 
 
 @pytest.mark.parametrize(
-    ("segment_us", "window_bytes"), [(5 * MS, 50_000), (20 * MS, 12_500), (50 * MS, FLOOR_BYTES)]
+    ("segment_us", "window_bytes"), [(5 * MS, 60_000), (20 * MS, 15_000), (50 * MS, 12_000)]
 )
 def test_window_follows_the_bandwidth(segment_us: int, window_bytes: int) -> None:
+    """On the slowest line, even the smallest window has a round trip of 400 ms."""
     path = Path()
     path.run(10)
     path.segment_us = segment_us
@@ -111,4 +120,4 @@ def test_unused_window_does_not_lower_the_bandwidth(reason: str) -> None:
     path.run(10)
     setattr(path, reason, True)
     path.full_window_bytes = 5_000
-    assert path.run(10)[-1] >= 25_000
+    assert path.run(10)[-1] >= 30_000
