@@ -157,10 +157,11 @@ def test_released_commands_gain_no_field(today: dict) -> None:
 
 def test_effects_keep_their_stored_form(today: dict) -> None:
     changed = differences(pinned(LAST), today, ["effects"]).keys()
-    assert changed == STORED_ONLY_WHEN_UPGRADED, (
-        f"the stored form of {sorted(changed)} has changed, so released servers would compute "
-        f"another state digest. Store it only from protocol {LAST + 1} on, run `pytest --all "
-        "tests/releases/test_clients_of_each_release.py`, and list it in STORED_ONLY_WHEN_UPGRADED"
+    unlisted = sorted(changed ^ STORED_ONLY_WHEN_UPGRADED)
+    assert not unlisted, (
+        f"the stored form of {unlisted} has changed, so released servers would compute another "
+        f"state digest. Store it only from protocol {LAST + 1} on, and list it in "
+        'STORED_ONLY_WHEN_UPGRADED. See "Adding a field" in docs/extend/contributing.md'
     )
 
 
