@@ -210,7 +210,9 @@ def test_model_and_errors_do_not_load_the_layout_indirectly() -> None:
     assert "distinv.layout" not in loaded
 
 
-RAW_MODULES = "protocol.history protocol.queries protocol.compatibility apply state ledger database"
+RAW_MODULES = (
+    "protocol.history protocol.queries protocol.compatibility apply state ledger database compat"
+)
 RAW_QUERIES = ("history", "command_at", "past_stock", "latest_counts")
 
 
@@ -228,7 +230,7 @@ def test_optional_parts_read_history_only_through_the_view(part: str) -> None:
 
 def test_util_imports_only_errors_and_ids() -> None:
     imported = {
-        name for path in (PACKAGE / "_util").glob("*.py") for name in modules_in(imports_of(path))
+        name for path in (PACKAGE / "_util").rglob("*.py") for name in modules_in(imports_of(path))
     }
     assert allowed(imported, "distinv._util", "distinv.errors", "distinv.entry") == set()
 
@@ -244,6 +246,14 @@ def test_every_module_and_public_class_has_a_docstring() -> None:
     for name in distinv.__all__:
         thing = getattr(distinv, name)
         assert not isinstance(thing, type) or thing.__doc__, name
+
+
+def test_every_compat_module_names_the_releases_that_need_it() -> None:
+    paths = sorted(PACKAGE.rglob("compat/[!_]*.py"))
+    assert paths
+    for path in paths:
+        docstring = path.read_text("utf-8").split('"""')[1]
+        assert re.search(r"\b0\.\d", docstring), path
 
 
 def test_no_import_cycles_at_load_time() -> None:
