@@ -46,8 +46,9 @@ FEATURES = {
     6: "REASONS_IN_ANY_CASE SHORT_READS",
     7: "BEACONS_SHOW_DATA REVERSALS_QUERY",
     8: "COPY_RECORDS SHORTFALLS",
+    9: "REPORTED_MOVES",
 }
-SCHEMAS = {1: 3, 2: 4, 3: 5, 4: 6, 5: 7, 6: 8, 7: 9, 8: 10}
+SCHEMAS = {1: 3, 2: 4, 3: 5, 4: 6, 5: 7, 6: 8, 7: 9, 8: 10, 9: 11}
 LOGGED = ("commands", "operations", "log commands")
 USE_NEXT = f"protocols up to {LAST} are released and fixed; declare new things with {LAST + 1}"
 
