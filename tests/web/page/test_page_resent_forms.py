@@ -11,7 +11,7 @@ from support.web.forms import forms_in
 from support.web.tab import Tab
 
 from distinv.errors import OutcomeUnknown, TimedOut, Unavailable
-from distinv.testing import MemoryCluster, jumping_clock
+from distinv.testing import MemoryCluster
 from distinv.web.page import counting, upload_steps
 
 pytestmark = [pytest.mark.anyio, pytest.mark.slow]
@@ -24,8 +24,8 @@ MOVEMENTS = [
 
 
 @pytest.fixture
-def anyio_backend():
-    return jumping_clock("asyncio")
+def anyio_backend(virtual_time):
+    return virtual_time
 
 
 @pytest.fixture
