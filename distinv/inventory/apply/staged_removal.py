@@ -2,7 +2,7 @@
 
 A record must be replayed and deleted in a single step (invariant 3 of `state.horizon`). Most of the
 work, however, is reading and writing its opening balances, one row each. Earlier steps therefore
-copy these rows into the `Stage`, the replay changes them there, and later steps write them back.
+copy these rows into the `StagingTable`, the replay changes them, and later steps write them back.
 
 The number of steps depends only on the record's size. The keys that `_balances_used` predicts
 affect only how evenly the work is spread.

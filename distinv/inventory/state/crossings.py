@@ -34,7 +34,7 @@ Search: TypeAlias = Callable[[Tables, str], Iterator[str]]
 
 
 def mark_crossed(tables: Tables, search: Search, after: str = "") -> str:
-    """Make `Thresholds.take_signals` check up to `CROSSED_AT_ONCE` items after the SKU `after`.
+    """Make `ThresholdTable.take_signals` check up to `CROSSED_AT_ONCE` items after the SKU `after`.
 
     Return the SKU to continue from, or "" when done.
     """
@@ -59,7 +59,7 @@ class SearchAffected:
     ) -> None:
         """`touched` has the SKUs whose levels or reorder points the command has changed.
 
-        For `switches`, see `Thresholds.switches`.
+        For `switches`, see `ThresholdTable.switches`.
         """
         tables.write()
         self._touched = frozenset(touched)
