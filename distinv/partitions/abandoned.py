@@ -24,17 +24,17 @@ from distinv.partitions.finishing import (
 )
 from distinv.partitions.layout import LayoutVerifier
 from distinv.partitions.ordering import TTL_US
-from distinv.partitions.requests import Requests, try_each
+from distinv.partitions.requests import PartitionRequests, try_each
 
 SCAN_INTERVAL_S = (TTL_US / SECOND, 1.5 * TTL_US / SECOND)
 """Range of the scan interval, which is randomized so that clients do not all scan at once."""
 
 
 class AbandonedOrders:
-    def __init__(self, new_requests: Callable[[], Requests], layout: LayoutVerifier) -> None:
-        """Create the scanner. Each call to `new_requests` must return a `Requests` object with a
-        new deadline.
-        """
+    def __init__(
+        self, new_requests: Callable[[], PartitionRequests], layout: LayoutVerifier
+    ) -> None:
+        """Each call to `new_requests` must return an object with a new deadline."""
         self._new_requests = new_requests
         self._layout = layout
         self._seen: set[OrderAttempt] = set()

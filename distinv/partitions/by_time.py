@@ -24,7 +24,7 @@ from distinv.errors import InvalidRequest
 from distinv.inventory.protocol.queries import LedgerQuery, ReservationsQuery
 from distinv.model import Cursor, LedgerEntry, Page, Reservation
 from distinv.partitions.reading import query_partition
-from distinv.partitions.requests import Requests, gather
+from distinv.partitions.requests import PartitionRequests, gather
 from distinv.partitions.results import NO_SEQ
 from distinv.partitions.routing import global_id
 
@@ -34,7 +34,7 @@ _decode = msgspec.json.Decoder(dict[int, int | tuple[int, int] | None]).decode
 
 
 async def page_by_time(
-    requests: Requests,
+    requests: PartitionRequests,
     numbers: Collection[int],
     query_after: QueryAfter[T],
     after: Cursor | None,

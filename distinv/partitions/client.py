@@ -71,8 +71,8 @@ from distinv.partitions.abandoned import AbandonedOrders
 from distinv.partitions.by_time import page_by_time
 from distinv.partitions.finishing import FinishReport, finish_all
 from distinv.partitions.layout import LayoutVerifier
-from distinv.partitions.ordering import Order
-from distinv.partitions.requests import Requests, gather
+from distinv.partitions.ordering import PartitionedOrder
+from distinv.partitions.requests import PartitionRequests, gather
 from distinv.partitions.results import NO_SEQ, in_line_order, may_be_late, with_advice_for_late
 from distinv.partitions.watching import MergedWatch
 
@@ -275,7 +275,7 @@ class PartitionedBackend(Backend):
         try:
             if len(ships) == len(operations):
                 self._start_abandoned_order_scan()
-                accepted, key = await Order(self.requests(timeout), ships, key).sell()
+                accepted, key = await PartitionedOrder(self.requests(timeout), ships, key).sell()
             else:
                 updates.check_can_be_split(operations)
                 accepted, key = await updates.update(self.requests(timeout), parts, key)
@@ -388,7 +388,7 @@ class PartitionedBackend(Backend):
     @asynccontextmanager
     async def _reads(
         self, numbers: Collection[int], options: ReadOptions
-    ) -> AsyncIterator[Requests]:
+    ) -> AsyncIterator[PartitionRequests]:
         """Check the partition layout before and after a read.
 
         If the servers run an older release, the client can switch to another cluster during the
@@ -442,9 +442,9 @@ class PartitionedBackend(Backend):
         await self.layout.check(requests, requests.numbers)
         return self.group
 
-    def requests(self, timeout: Timeout) -> Requests:
+    def requests(self, timeout: Timeout) -> PartitionRequests:
         left_us = self._clients[0].timeout_us if timeout is None else span_us(timeout)
-        return Requests(self._clients, anyio.current_time() + left_us / SECOND)
+        return PartitionRequests(self._clients, anyio.current_time() + left_us / SECOND)
 
 
 def reusable(settings: dict[str, Any]) -> dict[str, Any]:

@@ -48,7 +48,7 @@ from distinv.inventory.protocol.compatibility import effects_of
 from distinv.inventory.protocol.history import KeyUse, Record, replayed_outcome
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.model import Cursor, Reservation, ReservationState, datetime_of
-from distinv.partitions.requests import Requests, gather, raise_first, try_each
+from distinv.partitions.requests import PartitionRequests, gather, raise_first, try_each
 from distinv.partitions.results import merged
 from distinv.partitions.routing import RESERVED
 
@@ -120,7 +120,7 @@ def attempt_sold_by(accepted: Accepted, count: int) -> OrderAttempt | None:
     return attempt_of(rows[0].reference, rows[0].id, count) if rows else None
 
 
-async def finish(requests: Requests, attempt: OrderAttempt) -> Accepted | None:
+async def finish(requests: PartitionRequests, attempt: OrderAttempt) -> Accepted | None:
     """Finish an order attempt.
 
     If the order was sold, complete it and return its outcome. Otherwise, abort it and return None.
@@ -128,7 +128,7 @@ async def finish(requests: Requests, attempt: OrderAttempt) -> Accepted | None:
     return await apply_decision(requests, attempt, await decide(requests, attempt))
 
 
-async def decide(requests: Requests, attempt: OrderAttempt) -> int | None:
+async def decide(requests: PartitionRequests, attempt: OrderAttempt) -> int | None:
     """Release the primary reservation if it is still open.
 
     Return the seq at which it was fulfilled, or None if it was not fulfilled.
@@ -150,7 +150,7 @@ async def decide(requests: Requests, attempt: OrderAttempt) -> int | None:
 
 
 async def apply_decision(
-    requests: Requests, attempt: OrderAttempt, sold_at: int | None
+    requests: PartitionRequests, attempt: OrderAttempt, sold_at: int | None
 ) -> Accepted | None:
     """Fulfill or release the secondary reservations according to the result of `decide`."""
     first, *others = attempt.numbers
@@ -163,7 +163,9 @@ async def apply_decision(
     return sale(replayed_outcome(decision), outcomes)
 
 
-async def _release_secondaries(requests: Requests, attempt: OrderAttempt, number: int) -> None:
+async def _release_secondaries(
+    requests: PartitionRequests, attempt: OrderAttempt, number: int
+) -> None:
     """Release the open reservations that an aborted attempt has in one partition."""
     for secondary in await find(requests, number, reference=attempt.reference):
         if secondary.state in OPEN:
@@ -171,7 +173,7 @@ async def _release_secondaries(requests: Requests, attempt: OrderAttempt, number
 
 
 async def _complete_secondary(
-    requests: Requests, attempt: OrderAttempt, decision: Record, number: int
+    requests: PartitionRequests, attempt: OrderAttempt, decision: Record, number: int
 ) -> Accepted:
     """Make sure that a sold order is fulfilled in one partition, and return its outcome there.
 
@@ -203,7 +205,7 @@ def _key_of(command: Record) -> str | None:
 
 
 async def _may_be_surplus(
-    requests: Requests, number: int, secondary: Reservation, decision: Record
+    requests: PartitionRequests, number: int, secondary: Reservation, decision: Record
 ) -> bool:
     """Return whether the partition may have archived the real secondary, which was fulfilled.
 
@@ -221,7 +223,7 @@ async def _may_be_surplus(
 
 
 async def fulfill(
-    requests: Requests,
+    requests: PartitionRequests,
     attempt: OrderAttempt,
     number: int,
     secondary: int,
@@ -250,7 +252,7 @@ def sale(decision: Accepted, others: dict[int, Accepted]) -> Accepted:
 
 
 async def finish_all(
-    requests: Requests, check: Callable[[int], Awaitable[None]], timeout_s: float
+    requests: PartitionRequests, check: Callable[[int], Awaitable[None]], timeout_s: float
 ) -> FinishReport:
     """Finish every order attempt that has an open reservation.
 
@@ -284,7 +286,9 @@ async def finish_all(
     return FinishReport(sold=sold.count(True), released=sold.count(False))
 
 
-async def finish_reachable(requests: Requests, attempt: OrderAttempt, down: frozenset[int]) -> bool:
+async def finish_reachable(
+    requests: PartitionRequests, attempt: OrderAttempt, down: frozenset[int]
+) -> bool:
     """Finish an order attempt in all partitions that are reachable, and return whether the order
     was sold.
 
@@ -295,7 +299,7 @@ async def finish_reachable(requests: Requests, attempt: OrderAttempt, down: froz
 
 
 async def open_reservations(
-    requests: Requests, number: int, after: int | None = None
+    requests: PartitionRequests, number: int, after: int | None = None
 ) -> list[Reservation]:
     # List held reservations first, so that one committed in between appears in the second list.
     found: list[Reservation] = []
@@ -305,7 +309,7 @@ async def open_reservations(
 
 
 async def find(
-    requests: Requests,
+    requests: PartitionRequests,
     number: int,
     state: ReservationState | None = None,
     *,
@@ -317,7 +321,7 @@ async def find(
     return [row async for page in requests.pages(number, build, after) for row in page]
 
 
-async def _record(requests: Requests, number: int, seq: int) -> Record:
+async def _record(requests: PartitionRequests, number: int, seq: int) -> Record:
     """Read the command at `seq` from a partition's history."""
     (row,) = (await requests.query(number, query_builders.command_at(seq))).rows
     return Record(row.seq, row.time_us, row.actor, effects_of(row))

@@ -27,7 +27,7 @@ from distinv.client.backend import ClientBackend
 from distinv.errors import ConfigError, DistinvError, StaleVersion, UnknownItem
 from distinv.inventory.protocol.ownership import LAYOUT_SKU, title_of
 from distinv.model import Item
-from distinv.partitions.requests import Requests, gather
+from distinv.partitions.requests import PartitionRequests, gather
 from distinv.partitions.routing import PARTITIONS_MAX
 
 _ADVICE = "To change the partitions, export the inventory and import it into new clusters."
@@ -75,7 +75,7 @@ class LayoutVerifier:
         ]
 
     async def check(
-        self, requests: Requests, numbers: Iterable[int], *, create: bool = False
+        self, requests: PartitionRequests, numbers: Iterable[int], *, create: bool = False
     ) -> None:
         """Verify the given partitions. Raises ConfigError on a mismatch.
 
@@ -99,7 +99,7 @@ class LayoutVerifier:
                 self._accepted[number] = record
                 self._checked[number] = self._clients[number - 1].cluster_id()
 
-    async def _read(self, requests: Requests, number: int) -> Item | None:
+    async def _read(self, requests: PartitionRequests, number: int) -> Item | None:
         """Return a partition's layout record, or None if it has no items. Raises ConfigError."""
         name = self._names[number - 1]
         if not await requests.query(number, query_builders.list_items(limit=1)):
@@ -120,7 +120,7 @@ class LayoutVerifier:
             )
         return item
 
-    async def _read_all(self, requests: Requests) -> dict[int, Item | None]:
+    async def _read_all(self, requests: PartitionRequests) -> dict[int, Item | None]:
         """Return the layout record of every partition.
 
         Raises ConfigError if the inventory is already in use but one of its partitions is empty.
@@ -144,7 +144,7 @@ class LayoutVerifier:
                 )
         return found
 
-    async def _create(self, requests: Requests, found: dict[int, Item | None]) -> None:
+    async def _create(self, requests: PartitionRequests, found: dict[int, Item | None]) -> None:
         """Write or complete the layout records of a new inventory, updating `found` in place."""
         # Sort by name, so that clients with differently ordered lists race for the same cluster
         # first.
@@ -163,7 +163,7 @@ class LayoutVerifier:
                 found[number] = await self._put(requests, number, inventory_id)
 
     async def _write_pending(
-        self, requests: Requests, numbers: Sequence[int], found: dict[int, Item | None]
+        self, requests: PartitionRequests, numbers: Sequence[int], found: dict[int, Item | None]
     ) -> dict[int, Item]:
         """Run the first round, in the order of `numbers`. Return the record of every partition."""
         records: dict[int, Item] = {}
@@ -180,7 +180,7 @@ class LayoutVerifier:
         return records
 
     async def _put(
-        self, requests: Requests, number: int, unit: str, if_version: int | None = None
+        self, requests: PartitionRequests, number: int, unit: str, if_version: int | None = None
     ) -> Item:
         """Write a partition's layout record, with the inventory's id in `unit`."""
         call = calls.put_item(
@@ -192,7 +192,7 @@ class LayoutVerifier:
         )
         return await requests.call(number, call)
 
-    async def _find_witness(self, requests: Requests, only: Mapping[int, Item]) -> None:
+    async def _find_witness(self, requests: PartitionRequests, only: Mapping[int, Item]) -> None:
         """Check the inventory id of the partition in `only` against the other partitions.
 
         Raises ConfigError if other partitions respond but none has the same id. The check passes if
@@ -238,7 +238,7 @@ class LayoutVerifier:
         return title_of(number, len(self._names))
 
 
-async def _is_in_use(requests: Requests, number: int, record: Item | None) -> bool:
+async def _is_in_use(requests: PartitionRequests, number: int, record: Item | None) -> bool:
     """Return whether a partition belongs to an inventory that has already been set up."""
     if record is None:
         return False

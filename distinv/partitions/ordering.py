@@ -48,7 +48,7 @@ from distinv.model import Reservation
 from distinv.partitions import finishing
 from distinv.partitions.finishing import OrderAttempt
 from distinv.partitions.precheck import precheck
-from distinv.partitions.requests import Requests, gather, raise_first, try_each
+from distinv.partitions.requests import PartitionRequests, gather, raise_first, try_each
 from distinv.partitions.results import combine_errors, key_reused
 from distinv.partitions.routing import split
 
@@ -68,10 +68,10 @@ expires or if `finish_orders` runs in the meantime.
 ABORTED = ("released", "expired")
 
 
-class Order:
+class PartitionedOrder:
     """One multi-partition call of `ship` or `purchase`."""
 
-    def __init__(self, requests: Requests, ships: Sequence[Ship], key: str | None) -> None:
+    def __init__(self, requests: PartitionRequests, ships: Sequence[Ship], key: str | None) -> None:
         """Raise InvalidRequest if the operations cannot be combined into one order."""
         ship = _as_one(ships)
         self._requests = requests
@@ -255,7 +255,7 @@ class Order:
         call = Call((reserve,), self._step_key(reference, step), last_reservation)
         return await self._requests.call(number, call)
 
-    async def _primaries(self, requests: Requests) -> list[Reservation]:
+    async def _primaries(self, requests: PartitionRequests) -> list[Reservation]:
         """Return the primary reservation of each attempt at this order, oldest first."""
         return await finishing.find(requests, self._numbers[0], reference=self._reference)
 

@@ -15,14 +15,16 @@ from distinv.inventory.protocol.declarations import ItemEntry, Stock
 from distinv.inventory.protocol.rejections import Reason, error_of
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import MAIN, Level, Shortage
-from distinv.partitions.requests import Requests
+from distinv.partitions.requests import PartitionRequests
 from distinv.partitions.results import NO_SEQ, may_be_late, shortage_error
 
 _Key = tuple[str, str]
 """A SKU and a location."""
 
 
-async def precheck(requests: Requests, number: int, share: Mapping[int, c.Operation]) -> None:
+async def precheck(
+    requests: PartitionRequests, number: int, share: Mapping[int, c.Operation]
+) -> None:
     """Raise the error for an unknown name, a discontinued item or insufficient stock, if any."""
     named = {index: _levels_named(operation) for index, operation in share.items()}
     keys = list(dict.fromkeys(key for changes in named.values() for key in changes))
@@ -46,7 +48,9 @@ async def precheck(requests: Requests, number: int, share: Mapping[int, c.Operat
             raise error
 
 
-async def _read_levels(requests: Requests, number: int, keys: list[_Key]) -> dict[_Key, Level]:
+async def _read_levels(
+    requests: PartitionRequests, number: int, keys: list[_Key]
+) -> dict[_Key, Level]:
     """Read levels, in as many queries as the limit requires. Raises UnknownLocation."""
     levels: dict[_Key, Level] = {}
     for start in range(0, len(keys), LIMITS.lines_per_command):
@@ -108,7 +112,7 @@ def _check_item(
         raise _rejection(Reason.DISCONTINUED, sku, index)
 
 
-async def _check_empty(requests: Requests, number: int, location: str) -> None:
+async def _check_empty(requests: PartitionRequests, number: int, location: str) -> None:
     """Raise the error for deleting a location with stock, backorders or a shortfall."""
     if location == MAIN:
         return  # Every partition rejects deleting the main location anyway.

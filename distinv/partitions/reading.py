@@ -17,7 +17,7 @@ from distinv.inventory.protocol.outcomes import ItemRow, LevelRow, LocationRow
 from distinv.inventory.protocol.ownership import LAYOUT_SKU
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.partitions.finishing import ORDER
-from distinv.partitions.requests import Requests, gather
+from distinv.partitions.requests import PartitionRequests, gather
 from distinv.partitions.results import NO_SEQ
 from distinv.partitions.routing import (
     NO_STOCKTAKES,
@@ -107,7 +107,7 @@ def _split_pins(query: q.PastLevelListQuery, count: int) -> Parts:
     return {number: replace(query, pins=(pin,)) for number, pin in enumerate(query.pins, 1)}
 
 
-async def query_partition(requests: Requests, number: int, query: q.Query) -> Any:
+async def query_partition(requests: PartitionRequests, number: int, query: q.Query) -> Any:
     """Query one partition, and remove distinv's internal items and reservations from the result."""
     found = await requests.answer(number, query)
     if isinstance(found, q.Items):
@@ -120,7 +120,7 @@ async def query_partition(requests: Requests, number: int, query: q.Query) -> An
     return found
 
 
-async def answer(requests: Requests, query: q.Query, parts: Parts) -> Any:
+async def answer(requests: PartitionRequests, query: q.Query, parts: Parts) -> Any:
     """Run a query on the partitions and return its result. `parts` comes from `split_query`."""
     if query.routing is QueryRouting.MERGED:
         return await _MERGE[type(query)](requests, query, parts)
@@ -128,30 +128,32 @@ async def answer(requests: Requests, query: q.Query, parts: Parts) -> Any:
     return only
 
 
-async def _query_each(requests: Requests, parts: Parts) -> list[Any]:
+async def _query_each(requests: PartitionRequests, parts: Parts) -> list[Any]:
     """Return the result of each partition, in the order of their numbers."""
     results = await gather(parts, lambda number: query_partition(requests, number, parts[number]))
     return list(results.values())
 
 
-async def _items(requests: Requests, query: q.ItemListQuery, parts: Parts) -> q.Items:
+async def _items(requests: PartitionRequests, query: q.ItemListQuery, parts: Parts) -> q.Items:
     page = _merge_pages(await _query_each(requests, parts), query.limit, "items", "sku")
     return q.Items(NO_SEQ, page.rows, page.next)
 
 
-async def _by_barcode(requests: Requests, query: q.BarcodeQuery, parts: Parts) -> q.Items:
+async def _by_barcode(requests: PartitionRequests, query: q.BarcodeQuery, parts: Parts) -> q.Items:
     page = _merge_pages(await _query_each(requests, parts), LIMITS.page_rows, "items", "sku")
     return q.Items(NO_SEQ, page.rows)
 
 
-async def _level_list(requests: Requests, query: q.LevelListQuery, parts: Parts) -> q.Levels:
+async def _level_list(
+    requests: PartitionRequests, query: q.LevelListQuery, parts: Parts
+) -> q.Levels:
     found = await _query_each(requests, parts)
     page = _merge_pages(found, query.limit, "levels", "sku", "location")
     return q.Levels(NO_SEQ, page.rows, page.next)
 
 
 async def _past_levels(
-    requests: Requests, query: q.PastLevelListQuery, parts: Parts
+    requests: PartitionRequests, query: q.PastLevelListQuery, parts: Parts
 ) -> q.PastLevels:
     """Merge pages of past levels. A location is unknown only if no partition remembers it."""
     unknown: list[UnknownLocation] = []
@@ -193,12 +195,14 @@ def _past_items(
     return tuple(items[sku] for sku in sorted(items))
 
 
-async def _low_stock(requests: Requests, query: q.LowStockQuery, parts: Parts) -> q.LowStocks:
+async def _low_stock(
+    requests: PartitionRequests, query: q.LowStockQuery, parts: Parts
+) -> q.LowStocks:
     page = _merge_pages(await _query_each(requests, parts), query.limit, "rows", "sku")
     return q.LowStocks(NO_SEQ, page.rows, page.next)
 
 
-async def _levels(requests: Requests, query: q.LevelsQuery, parts: Parts) -> q.Levels:
+async def _levels(requests: PartitionRequests, query: q.LevelsQuery, parts: Parts) -> q.Levels:
     """Return the levels in the order in which the query names them."""
     found: list[q.Levels] = await _query_each(requests, parts)
     if len(found) == 1:
@@ -207,7 +211,7 @@ async def _levels(requests: Requests, query: q.LevelsQuery, parts: Parts) -> q.L
     return q.Levels(NO_SEQ, tuple(rows[key] for key in query.keys))
 
 
-async def _sellable(requests: Requests, query: q.SellableQuery, parts: Parts) -> q.Numbers:
+async def _sellable(requests: PartitionRequests, query: q.SellableQuery, parts: Parts) -> q.Numbers:
     """Return the units in the order in which the query names the items."""
     units: dict[str, int] = {}
 
@@ -222,7 +226,7 @@ async def _sellable(requests: Requests, query: q.SellableQuery, parts: Parts) ->
 
 
 async def _latest_counts(
-    requests: Requests, query: q.LatestCountsQuery, parts: Parts
+    requests: PartitionRequests, query: q.LatestCountsQuery, parts: Parts
 ) -> q.LatestCounts:
     found = await _query_each(requests, parts)
     rows = {(row.sku, row.location): row for result in found for row in result.rows}
@@ -230,7 +234,9 @@ async def _latest_counts(
     return q.LatestCounts(NO_SEQ, tuple(rows[key] for key in keys if key in rows))
 
 
-async def _unknown(requests: Requests, query: q.UnknownNamesQuery, parts: Parts) -> q.Unknown:
+async def _unknown(
+    requests: PartitionRequests, query: q.UnknownNamesQuery, parts: Parts
+) -> q.Unknown:
     found = await _query_each(requests, parts)
     unknown = {sku for result in found for sku in result.skus}
     discontinued = {sku for result in found for sku in result.discontinued}
@@ -266,7 +272,9 @@ def _merge_pages(pages: Sequence[Any], limit: int, field: str, *order: str) -> _
     return _MergedPage(tuple(rows), next=end)
 
 
-async def _locations(requests: Requests, query: q.LocationsQuery, parts: Parts) -> q.Locations:
+async def _locations(
+    requests: PartitionRequests, query: q.LocationsQuery, parts: Parts
+) -> q.Locations:
     """Merge the partitions' lists of locations.
 
     A location is listed only if it exists in every partition, and is sellable only if it is
@@ -282,7 +290,7 @@ async def _locations(requests: Requests, query: q.LocationsQuery, parts: Parts) 
     return q.Locations(NO_SEQ, rows)
 
 
-async def _digest(requests: Requests, query: q.DigestQuery, parts: Parts) -> q.DigestValue:
+async def _digest(requests: PartitionRequests, query: q.DigestQuery, parts: Parts) -> q.DigestValue:
     """Compute the digest from all levels, because the partitions' digests cannot be combined."""
     stock: Counter[str] = Counter()
     shortfalls: Counter[str] = Counter()
@@ -305,7 +313,7 @@ async def _digest(requests: Requests, query: q.DigestQuery, parts: Parts) -> q.D
     return q.DigestValue(NO_SEQ, digest_of(sorted(totals)))
 
 
-_MERGE: dict[type[q.Query], Callable[[Requests, Any, Parts], Awaitable[Any]]] = {
+_MERGE: dict[type[q.Query], Callable[[PartitionRequests, Any, Parts], Awaitable[Any]]] = {
     q.ItemListQuery: _items,
     q.BarcodeQuery: _by_barcode,
     q.LevelListQuery: _level_list,

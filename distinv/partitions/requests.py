@@ -24,7 +24,7 @@ T = TypeVar("T")
 
 
 @frozen
-class Requests:
+class PartitionRequests:
     """Sends requests to partitions by number. Reservation ids here are local to a partition."""
 
     clients: Sequence[Backend]
@@ -43,7 +43,7 @@ class Requests:
             raise TimedOut
         return left_s
 
-    def within(self, seconds: float) -> Requests:
+    def within(self, seconds: float) -> PartitionRequests:
         """Return a copy whose deadline is `seconds` from now."""
         return evolve(self, deadline_s=anyio.current_time() + seconds)
 

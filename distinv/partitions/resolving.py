@@ -13,7 +13,7 @@ from distinv.inventory.protocol.commands import parse_session_key
 from distinv.model import Receipt
 from distinv.partitions.finishing import attempt_of, attempt_sold_by, finish
 from distinv.partitions.layout import LayoutVerifier
-from distinv.partitions.requests import Requests
+from distinv.partitions.requests import PartitionRequests
 from distinv.partitions.results import merged
 from distinv.partitions.routing import RESERVED, global_id, with_global_ids
 from distinv.partitions.updates import incomplete, share_key
@@ -29,7 +29,7 @@ def session_key_in(number: int, key: str | None) -> str:
 
 
 async def resolve(
-    requests: Requests, layout: LayoutVerifier, key: str
+    requests: PartitionRequests, layout: LayoutVerifier, key: str
 ) -> Receipt | RejectionError | None:
     """Implement `AsyncInventory.resolve`.
 
@@ -59,7 +59,7 @@ async def resolve(
 
 
 async def _resolve_session_key(
-    requests: Requests, number: int, key: str
+    requests: PartitionRequests, number: int, key: str
 ) -> Receipt | RejectionError | None:
     """Resolve a session key in its partition, and give the receipt global ids."""
     found = await requests.clients[number - 1].resolve(key, requests.time_left_s())
@@ -69,7 +69,7 @@ async def _resolve_session_key(
     return evolve(found, idempotency_key=session_key_in(number, key), reservations=reservations)
 
 
-async def _resolve_explicit_key(requests: Requests, key: str) -> Receipt | None:
+async def _resolve_explicit_key(requests: PartitionRequests, key: str) -> Receipt | None:
     """Resolve a caller's own key, which may belong to an order or to any other command.
 
     Raises OutcomeUnknown if only some partitions have applied the command.

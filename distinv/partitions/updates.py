@@ -24,7 +24,7 @@ from distinv.inventory.protocol.declarations import Across
 from distinv.inventory.protocol.kinds import RESERVING
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.partitions.precheck import precheck
-from distinv.partitions.requests import Requests, raise_first, try_each
+from distinv.partitions.requests import PartitionRequests, raise_first, try_each
 from distinv.partitions.results import combine_errors, key_reused, merged
 from distinv.partitions.routing import RESERVED, Parts
 
@@ -61,7 +61,9 @@ def share_key(key: str) -> str:
     return f"{RESERVED}share:{blake2b(key.encode(), digest_size=16).hexdigest()}"
 
 
-async def update(requests: Requests, parts: Parts, given: str | None) -> tuple[Accepted, str]:
+async def update(
+    requests: PartitionRequests, parts: Parts, given: str | None
+) -> tuple[Accepted, str]:
     """Apply the command, and return its outcome and its idempotency key.
 
     The key is `given`, or a generated key if `given` is None.
@@ -89,7 +91,9 @@ async def update(requests: Requests, parts: Parts, given: str | None) -> tuple[A
     return merged(done.values()), key
 
 
-async def _check_before_sending(requests: Requests, parts: Parts, key: str | None) -> list[int]:
+async def _check_before_sending(
+    requests: PartitionRequests, parts: Parts, key: str | None
+) -> list[int]:
     """Return the partitions in which an earlier call with the caller's key was applied.
 
     If there are none, raise the error that the command is likely to get. A retry is not checked,
@@ -107,7 +111,7 @@ async def _check_before_sending(requests: Requests, parts: Parts, key: str | Non
     raise combine_errors(errors.values())
 
 
-async def _send_share(requests: Requests, parts: Parts, key: str, number: int) -> Accepted:
+async def _send_share(requests: PartitionRequests, parts: Parts, key: str, number: int) -> Accepted:
     """Send one partition its share. Errors refer to the caller's key and to the whole command."""
     share = parts[number]
     is_last = number == max(parts)
@@ -122,7 +126,7 @@ async def _send_share(requests: Requests, parts: Parts, key: str, number: int) -
         raise
 
 
-async def _applied_before(requests: Requests, numbers: list[int], key: str) -> list[int]:
+async def _applied_before(requests: PartitionRequests, numbers: list[int], key: str) -> list[int]:
     """Return the partitions in which an earlier call with this key was applied.
 
     Raises IdempotencyKeyReused if that call involved different partitions.

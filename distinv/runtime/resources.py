@@ -32,7 +32,7 @@ from distinv.runtime.data_dir.affiliation_file import (
     read_affiliation,
     save_affiliation,
 )
-from distinv.runtime.data_dir.applied_file import AppliedFile, Mark, read_mark
+from distinv.runtime.data_dir.applied_file import AppliedFile, AppliedMark, read_mark
 from distinv.runtime.data_dir.keyring_file import open_keyring
 from distinv.runtime.data_dir.startup_check import hash_at, open_store
 from distinv.runtime.journal_repair import repair_journal
@@ -313,7 +313,7 @@ def _open_applied(data_dir: Path, machine: StateMachine, recovered: Recovered) -
         )
     floor = max(position.index, base)
     if mark is None or mark.index <= floor or hash_at(recovered, mark.index) != mark.hash:
-        mark = Mark(position.index, position.hash)
+        mark = AppliedMark(position.index, position.hash)
     return AppliedFile(data_dir, mark)
 
 

@@ -32,7 +32,7 @@ from distinv.runtime.data_dir.membership_files import MembershipFiles, RunInThre
 from distinv.runtime.maintenance.ownership import inherit_owner
 from distinv.runtime.resources import Plan, Resources, archive_and_reopen, open_resources
 from distinv.server.admin.cluster_keys import make_endpoint
-from distinv.server.backend import Backend
+from distinv.server.backend import LogBackend
 from distinv.server.context import Context
 from distinv.server.engine import Engine, Start
 from distinv.server.peers.dissolving import ResetReason
@@ -64,7 +64,7 @@ class RuntimeContext:
     log: SharedLog | None
     transport: Transport = field(init=False)
     discovery: Discovery = field(init=False)
-    backend: Backend | None = field(init=False)
+    backend: LogBackend | None = field(init=False)
     engine: Engine = field(init=False)
     _files: MembershipFiles = field(init=False)
 

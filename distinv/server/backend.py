@@ -17,7 +17,7 @@ from distinv.server.peers.handler import Peers
 
 
 @frozen
-class Backend:
+class LogBackend:
     """The server components that depend on the kind of log (built-in or shared).
 
     The defaults are for the built-in log. They assume that no server has applied more entries than
@@ -30,7 +30,7 @@ class Backend:
     peers: type[Peers] = Peers
 
 
-def consensus_backend(settings: Settings, election: ElectionFactory, joins: int) -> Backend:
+def consensus_backend(settings: Settings, election: ElectionFactory, joins: int) -> LogBackend:
     """Return the backend for servers that replicate the log among themselves."""
 
     def make_node(startup: Startup) -> Node:
@@ -47,4 +47,4 @@ def consensus_backend(settings: Settings, election: ElectionFactory, joins: int)
             joins=joins,
         )
 
-    return Backend(make_node)
+    return LogBackend(make_node)

@@ -32,7 +32,7 @@ from distinv.entry import ClusterId, NodeId, SnapshotHead
 from distinv.errors import BadDatagram, StoreDamaged
 from distinv.server.admin.leaving import Leaving
 from distinv.server.applier import Applier
-from distinv.server.backend import Backend, consensus_backend
+from distinv.server.backend import LogBackend, consensus_backend
 from distinv.server.background_jobs import BackgroundJob
 from distinv.server.clients.watchers import Watchers
 from distinv.server.compat.older_clients import for_protocol
@@ -94,7 +94,7 @@ class Start:
 
 
 class Engine:
-    def __init__(self, context: Context, start: Start, backend: Backend | None = None) -> None:
+    def __init__(self, context: Context, start: Start, backend: LogBackend | None = None) -> None:
         """Build the components of a server. `backend` defaults to the built-in log."""
         joins = start.affiliation.cluster_id
         if start.lost_journal is not None:

@@ -12,7 +12,7 @@ from distinv.credentials import Claims
 from distinv.entry import NodeId
 from distinv.errors import InvalidRequest
 from distinv.server.admin.control import Control
-from distinv.server.backend import Backend
+from distinv.server.backend import LogBackend
 from distinv.server.clients.handler import ClientHandler
 from distinv.server.context import CheckCommand, Checked, Context
 from distinv.server.peers.handler import Peers
@@ -22,8 +22,8 @@ from distinv.wire.events import Incoming
 from distinv.wire.messages import AdminRequest, Beacon, ClusterDissolved, Request
 
 
-def shared_log_backend(settings: LogSettings) -> Backend:
-    return Backend(partial(Relay, settings), _RelayClientHandler, _RelayControl, _RelayPeers)
+def shared_log_backend(settings: LogSettings) -> LogBackend:
+    return LogBackend(partial(Relay, settings), _RelayClientHandler, _RelayControl, _RelayPeers)
 
 
 class _RelayClientHandler(ClientHandler):

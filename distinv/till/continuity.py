@@ -17,7 +17,7 @@ from distinv.errors import Unavailable
 from distinv.inventory.protocol.queries import History
 from distinv.till.context import LOGGER, TillContext
 from distinv.till.journal import Fork
-from distinv.till.records import Mark
+from distinv.till.records import JournalMark
 
 
 class _Finding(Enum):
@@ -26,9 +26,9 @@ class _Finding(Enum):
     ARCHIVED = auto()
 
 
-async def last_mark(backend: Backend) -> Mark:
+async def last_mark(backend: Backend) -> JournalMark:
     page = await backend.query(query_builders.history(None, 1))
-    return Mark(*page.end, page.end_checksum)
+    return JournalMark(*page.end, page.end_checksum)
 
 
 async def has_last_step(context: TillContext) -> bool:
@@ -76,19 +76,21 @@ async def _has_changed(context: TillContext, start: History) -> bool:
     return bookmark is not None and bookmark < position.last.seq
 
 
-async def _first_mark(backend: Backend, start: History) -> Mark:
+async def _first_mark(backend: Backend, start: History) -> JournalMark:
     """Return the oldest position that can be checked, with the time of the oldest command."""
     if start.archived_to:
         page = await backend.query(query_builders.history((start.archived_to, 0), 1))
         if page.rows:
-            return Mark(start.archived_to, 0, page.start_checksum, page.rows[0].time_us)
+            return JournalMark(start.archived_to, 0, page.start_checksum, page.rows[0].time_us)
         raise Unavailable("The history is being archived.")
     if not start.rows:
         raise Unavailable("The inventory is empty. Create its items, or restore its backup.")
-    return Mark(*start.end, start.end_checksum, start.rows[0].time_us)
+    return JournalMark(*start.end, start.end_checksum, start.rows[0].time_us)
 
 
-async def _find_fork(context: TillContext, first: Mark, *, complete_from: int) -> Fork | None:
+async def _find_fork(
+    context: TillContext, first: JournalMark, *, complete_from: int
+) -> Fork | None:
     """Return where this history leaves a known one, or None if it is a new inventory's."""
     marks = await context.on_disk(context.journal.marks)
     for inventory, mark in marks:
@@ -102,7 +104,7 @@ async def _find_fork(context: TillContext, first: Mark, *, complete_from: int) -
     return Fork(current, -1, is_traceable=False)
 
 
-async def _look_for(backend: Backend, mark: Mark) -> _Finding:
+async def _look_for(backend: Backend, mark: JournalMark) -> _Finding:
     if not mark.seq:
         return _Finding.PRESENT
     page = await backend.query(query_builders.history((mark.seq, mark.number), 1))
@@ -115,7 +117,7 @@ async def _look_for(backend: Backend, mark: Mark) -> _Finding:
     return _Finding.PRESENT if page.start_checksum == mark.checksum else _Finding.ABSENT
 
 
-async def _look_for_command(backend: Backend, mark: Mark) -> _Finding:
+async def _look_for_command(backend: Backend, mark: JournalMark) -> _Finding:
     command = await read_command(backend, mark.seq)
     if command is None:
         return _Finding.ARCHIVED if await archived_to(backend) >= mark.seq else _Finding.ABSENT

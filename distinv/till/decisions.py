@@ -10,10 +10,10 @@ from msgspec.structs import replace
 from distinv.api import paging, query_builders
 from distinv.errors import InvalidRequest, NotFound
 from distinv.till.context import TillContext
-from distinv.till.records import EntryState, JournalEntry, Progress, total
+from distinv.till.records import EntryState, JournalEntry, ReceiptProgress, total
 
 
-def void(entry: JournalEntry) -> Progress:
+def void(entry: JournalEntry) -> ReceiptProgress:
     if entry.progress.is_void:
         return replace(entry.progress, rejection=None)
     return replace(
@@ -27,7 +27,7 @@ def void(entry: JournalEntry) -> Progress:
     )
 
 
-def dismiss(entry: JournalEntry) -> Progress:
+def dismiss(entry: JournalEntry) -> ReceiptProgress:
     progress = entry.progress
     if progress.is_final and entry.state is not EntryState.WAITING and not entry.missing:
         return progress  # Only what `unbooked` lists can be given up.
@@ -42,7 +42,7 @@ def dismiss(entry: JournalEntry) -> Progress:
     return replace(dismissed, may_be_short=True)
 
 
-def book_anyway(entry: JournalEntry) -> Progress:
+def book_anyway(entry: JournalEntry) -> ReceiptProgress:
     progress = entry.progress
     if entry.state is EntryState.WAITING:
         if progress.doubt:
@@ -60,7 +60,7 @@ def book_anyway(entry: JournalEntry) -> Progress:
 
 async def complete_dismissal(
     context: TillContext, entry: JournalEntry, archived_to: int
-) -> Progress:
+) -> ReceiptProgress:
     """Decide what stays of a receipt that `may_be_short`, now that its trace is up to date."""
     progress = replace(entry.progress, may_be_short=False)
     trace = progress.trace

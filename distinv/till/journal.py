@@ -20,11 +20,11 @@ from distinv.till.records import (
     UNKNOWN_INVENTORY,
     EntryState,
     JournalEntry,
-    Mark,
-    Position,
-    Progress,
+    JournalMark,
+    ReceiptProgress,
     Sale,
     Stamp,
+    TillPosition,
 )
 
 T = TypeVar("T")
@@ -48,7 +48,7 @@ class Journal:
         with file.connection() as database:
             position, clock = database.execute("SELECT position, clock FROM till").fetchone()
             (newest_id,) = database.execute("SELECT max(id) FROM receipts").fetchone()
-        self.position = self._decode(position, Position)
+        self.position = self._decode(position, TillPosition)
         self.last_stamp = self._decode(clock, Stamp)
         """The state of the clock when an earlier process last saved any progress."""
         self.inherited_id: int = newest_id or 0
@@ -86,7 +86,7 @@ class Journal:
                 entries += self.page(state, after_id, limit)
         return sorted(entries, key=lambda entry: entry.id)[:limit]
 
-    def save(self, entry: JournalEntry, last: Mark, now: Stamp) -> bool:
+    def save(self, entry: JournalEntry, last: JournalMark, now: Stamp) -> bool:
         """Store an entry's progress. Return False if a person has changed the entry meanwhile."""
         progress = entry.state, entry.inventory, entry.checked_seq, _json(entry.progress)
         position = msgspec.structs.replace(self.position, last=last)
@@ -103,7 +103,7 @@ class Journal:
             self.position = position
         return cursor.rowcount == 1
 
-    def decide(self, number: str, change: Callable[[JournalEntry], Progress]) -> None:
+    def decide(self, number: str, change: Callable[[JournalEntry], ReceiptProgress]) -> None:
         """Record a person's decision durably."""
         self.has_decisions = True
         with self.file.connection():
@@ -146,14 +146,16 @@ class Journal:
 
     # --- the history --------------------------------------------------------------------------
 
-    def marks(self) -> list[tuple[int, Mark]]:
+    def marks(self) -> list[tuple[int, JournalMark]]:
         """Return each mark with its inventory, latest first."""
         with self.file.connection() as database:
             query = "SELECT inventory, mark FROM marks ORDER BY inventory DESC, seq DESC"
             rows = database.execute(query).fetchall()
-        return [(inventory, self._decode(mark, Mark)) for inventory, mark in rows]
+        return [(inventory, self._decode(mark, JournalMark)) for inventory, mark in rows]
 
-    def move_to(self, position: Position, first: Mark, now_us: int, fork: Fork | None) -> None:
+    def move_to(
+        self, position: TillPosition, first: JournalMark, now_us: int, fork: Fork | None
+    ) -> None:
         """Record the start and the end of the current history, and reopen what it may lack."""
         insert = "INSERT OR IGNORE INTO marks VALUES (NULL, ?, ?, ?, ?)"
         last = position.last
@@ -167,7 +169,7 @@ class Journal:
                 database.execute("UPDATE till SET position = ?", (_json(position),))
             self.position = position
 
-    def save_position(self, position: Position) -> None:
+    def save_position(self, position: TillPosition) -> None:
         with self.file.lock:
             with self.file.transaction(synced=False) as database:
                 database.execute("UPDATE till SET position = ?", (_json(position),))
@@ -191,7 +193,7 @@ class Journal:
             state=EntryState(state),
             inventory=inventory,
             checked_seq=checked_seq,
-            progress=self._decode(progress, Progress),
+            progress=self._decode(progress, ReceiptProgress),
             revision=revision,
         )
 

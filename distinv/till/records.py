@@ -147,7 +147,7 @@ class Wait(_Record, frozen=True):
     """A fingerprint of the facts that must change before another attempt is worthwhile."""
 
 
-class Progress(_Record, frozen=True):
+class ReceiptProgress(_Record, frozen=True):
     time_us: int | None = None
     """The servers' time of the receipt. Once known, it no longer depends on the till's clock."""
     trace: Trace = Trace()
@@ -202,7 +202,7 @@ class JournalEntry(_Record, frozen=True):
     """The till's own number for the inventory to which the progress refers."""
     checked_seq: int
     """The seq up to which the trace is valid and complete."""
-    progress: Progress
+    progress: ReceiptProgress
     revision: int
 
     @property
@@ -232,7 +232,7 @@ class JournalEntry(_Record, frozen=True):
         return self.sale.original is not None and not self.progress.ignores_original
 
 
-class Mark(_Record, frozen=True):
+class JournalMark(_Record, frozen=True):
     """A position in a history, with enough of its content to recognize that history."""
 
     seq: int = 0
@@ -243,11 +243,11 @@ class Mark(_Record, frozen=True):
     """The response to a command has no checksum, so its time and reference take that place."""
 
 
-class Position(_Record, frozen=True):
+class TillPosition(_Record, frozen=True):
     """The history that the till is using."""
 
     inventory: int = 1
-    last: Mark = Mark()
+    last: JournalMark = JournalMark()
     """No entry's progress in this inventory depends on anything after this mark."""
     cluster: int = 0
     """The cluster's id, which every restore changes, or 0 for a store."""

@@ -55,7 +55,7 @@ from distinv.web.guards import (
 from distinv.web.idempotency import KeysInUse, key_as_sent, unquoted
 from distinv.web.metrics import WebMetrics
 from distinv.web.openapi import document
-from distinv.web.operations import NUMBERS, OPERATIONS, WARNING_HEADER, Call, Operation
+from distinv.web.operations import NUMBERS, OPERATIONS, WARNING_HEADER, Operation, ParsedRequest
 from distinv.web.page.site import Site
 from distinv.web.page.visit import CREDENTIAL_COOKIE
 from distinv.web.prefix import UnderPrefix, checked_prefix
@@ -296,7 +296,7 @@ class _PathHandler:
         self,
         operation: Operation,
         request: Request,
-        call: Call,
+        call: ParsedRequest,
         parts: Mapping[str, Any],
         sent_key: str | None,
     ) -> Response:
@@ -324,7 +324,7 @@ class _PathHandler:
             LOGGER.warning("%s %s: %s", request.method, operation.path, warning)
         return answer_query(call.conditions, response) if operation.method == "GET" else response
 
-    async def _export(self, call: Call, parts: Mapping[str, Any]) -> Response:
+    async def _export(self, call: ParsedRequest, parts: Mapping[str, Any]) -> Response:
         # A report waits for its turn, so that a job can still ask for twelve months at once.
         async with self.downloads if call.name == "report" else nullcontext():
             return await export(call, **parts)
@@ -368,7 +368,7 @@ def _failure(
 
 async def _read(
     operation: Operation, request: Request, headers: Headers, client: InventoryClient
-) -> tuple[Call, dict[str, Any]]:
+) -> tuple[ParsedRequest, dict[str, Any]]:
     """Parse a request into the call and the keyword arguments of `operation.run`.
 
     An unexpected query string or body is parsed as `Empty`, so that its fields are rejected instead
@@ -393,7 +393,7 @@ async def _read(
 
 def _read_call(
     operation: Operation, request: Request, headers: Headers, client: InventoryClient
-) -> Call:
+) -> ParsedRequest:
     """Parse the path, which has at most one number, and the conditional headers."""
     name = ""
     number = "0"
@@ -409,7 +409,7 @@ def _read_call(
     else:
         conditions = for_command(headers, supported=operation.compares)
     last_event = headers.get("last-event-id")
-    return Call(
+    return ParsedRequest(
         client, name, int(number), conditions, last_event, path_parameters=request.path_params
     )
 

@@ -29,7 +29,7 @@ from distinv.checkout.steps import grace_us_of
 from distinv.checkout.supply import Supply
 from distinv.errors import InvalidRequest, OutcomeUnknown, TooManyKeys, Unavailable
 from distinv.model import MAIN, Line, Reservation, ReservationState
-from distinv.web.operations import Call, operation
+from distinv.web.operations import ParsedRequest, operation
 from distinv.web.requests import Lines, Seq, python_lines
 
 GRACE_S = 900.0
@@ -116,7 +116,7 @@ class OpenCheckouts:
 
 
 @operation("GET", "/checkouts/{shop}")
-async def list_checkouts(call: Call) -> OpenCheckouts:
+async def list_checkouts(call: ParsedRequest) -> OpenCheckouts:
     """List all orders of a shop that have reserved goods or wait for goods."""
     listed = await _steps(call).open_orders()
     orders = [_open_checkout(order, rows) for order, rows in listed.orders.items()]
@@ -126,7 +126,7 @@ async def list_checkouts(call: Call) -> OpenCheckouts:
 
 
 @operation("GET", "/checkouts/{shop}/{order}")
-async def get_checkout(call: Call) -> CheckoutOrder:
+async def get_checkout(call: ParsedRequest) -> CheckoutOrder:
     """Return the reserved, waiting and shipped units of an order."""
     order = await read_order(backend_of(call.client), _steps(call).reference(call.name))
     return CheckoutOrder(
@@ -141,7 +141,7 @@ async def get_checkout(call: Call) -> CheckoutOrder:
 
 
 @operation("PUT", "/checkouts/{shop}/{order}", takes_key=False)
-async def put_checkout(call: Call, body: CheckoutStatus) -> CheckoutOrder:
+async def put_checkout(call: ParsedRequest, body: CheckoutStatus) -> CheckoutOrder:
     """State what an order is now, and make the stock agree.
 
     The request is safe to repeat, and needs no Idempotency-Key.
@@ -168,14 +168,14 @@ async def put_checkout(call: Call, body: CheckoutStatus) -> CheckoutOrder:
         _limit_warnings(call)
 
 
-async def _check_levels(call: Call, reservations: Iterable[Reservation]) -> None:
+async def _check_levels(call: ParsedRequest, reservations: Iterable[Reservation]) -> None:
     committed = [reservation for reservation in reservations if reservation.state == "committed"]
     supply = Supply(backend_of(call.client), locations=())
     levels = await supply.levels(supply.candidates(lines_of(committed)))
     warn_of_short_orders(committed, levels)
 
 
-def _limit_warnings(call: Call) -> None:
+def _limit_warnings(call: ParsedRequest) -> None:
     """Shorten the warnings, because proxies reject a response whose headers exceed 4 kB."""
     size = 0
     for index, warning in enumerate(call.warnings):
@@ -187,18 +187,18 @@ def _limit_warnings(call: Call) -> None:
             return
 
 
-def _steps(call: Call) -> CheckoutSteps:
+def _steps(call: ParsedRequest) -> CheckoutSteps:
     return CheckoutSteps(backend_of(call.client), call.path_parameters["shop"], [MAIN], keep=0)
 
 
-def _shop(call: Call, body: CheckoutStatus) -> Shop:
+def _shop(call: ParsedRequest, body: CheckoutStatus) -> Shop:
     if not body.locations:
         raise InvalidRequest("`locations` must have at least one location. Omit it to use `main`.")
     supply = Supply(backend_of(call.client), tuple(body.locations))
     return Shop(supply, body.keep, None if body.since is None else time_us_of(body.since))
 
 
-def _statement(call: Call, body: CheckoutStatus) -> Statement:
+def _statement(call: ParsedRequest, body: CheckoutStatus) -> Statement:
     status = OrderStatus(
         body.state,
         None if body.lines is None else python_lines(body.lines),

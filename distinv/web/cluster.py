@@ -13,7 +13,7 @@ from distinv.api import query_builders
 from distinv.api.backend import backend_of
 from distinv.client.status import ClusterStatus, server_names
 from distinv.credentials.rights import RIGHTS
-from distinv.web.operations import Call, operation
+from distinv.web.operations import ParsedRequest, operation
 from distinv.web.requests import HandOver, Promotion, Removal, Switch
 
 
@@ -46,7 +46,7 @@ class Revoked:
     used_lately: bool
 
 
-async def _check_credential(call: Call) -> None:
+async def _check_credential(call: ParsedRequest) -> None:
     """Raise PermissionDenied if the credential is revoked or expired.
 
     Servers do not check this for status requests, so this function sends a dummy query. The query
@@ -56,7 +56,7 @@ async def _check_credential(call: Call) -> None:
         await backend_of(call.client).query(query_builders.resolve("-", read="local"))
 
 
-async def _server(call: Call, given: str | int) -> str | int:
+async def _server(call: ParsedRequest, given: str | int) -> str | int:
     """Check the credential, and return a server's name or id. A name takes precedence.
 
     An id may be a string, either in decimal or in hexadecimal as in the logs.
@@ -70,14 +70,14 @@ async def _server(call: Call, given: str | int) -> str | int:
 
 
 @operation("GET", "/cluster")
-async def cluster(call: Call) -> ClusterStatus:
+async def cluster(call: ParsedRequest) -> ClusterStatus:
     """Return the leader, and the role and progress of each server."""
     await _check_credential(call)
     return await call.client.cluster()
 
 
 @operation("POST", "/cluster/hand-over", status=204)
-async def transfer_leadership(call: Call, body: HandOver) -> None:
+async def transfer_leadership(call: ParsedRequest, body: HandOver) -> None:
     """Transfer leadership to another voter, by default the most up-to-date one."""
     await _check_credential(call)
     server = None if body.server is None else await _server(call, body.server)
@@ -85,26 +85,26 @@ async def transfer_leadership(call: Call, body: HandOver) -> None:
 
 
 @operation("POST", "/cluster/switch", status=204)
-async def switch(call: Call, body: Switch) -> None:
+async def switch(call: ParsedRequest, body: Switch) -> None:
     """Change the election, the multicast or both on every server."""
     await _check_credential(call)
     await call.client.switch(election=body.election, multicast=body.multicast)
 
 
 @operation("POST", "/cluster/promote", status=204)
-async def promote_server(call: Call, body: Promotion) -> None:
+async def promote_server(call: ParsedRequest, body: Promotion) -> None:
     """Make a server a voter."""
     await call.client.promote_server(await _server(call, body.server))
 
 
 @operation("POST", "/cluster/remove", status=204)
-async def remove_server(call: Call, body: Removal) -> None:
+async def remove_server(call: ParsedRequest, body: Removal) -> None:
     """Remove a server from the voters."""
     await call.client.remove_server(await _server(call, body.server), confirmed=body.confirmed)
 
 
 @operation("POST", "/cluster/leave", status=204)
-async def dismiss_server(call: Call, body: Removal) -> None:
+async def dismiss_server(call: ParsedRequest, body: Removal) -> None:
     """Remove a server from the voters, and stop it."""
     await call.client.decommission_server(
         await _server(call, body.server), confirmed=body.confirmed
@@ -112,7 +112,7 @@ async def dismiss_server(call: Call, body: Removal) -> None:
 
 
 @operation("GET", "/whoami")
-async def whoami(call: Call) -> Identity:
+async def whoami(call: ParsedRequest) -> Identity:
     """Return the caller's name and rights, as a server sees them."""
     claims = await call.client.whoami()
     if claims is None:
@@ -121,18 +121,18 @@ async def whoami(call: Call) -> Identity:
 
 
 @operation("GET", "/revocations")
-async def revoked(call: Call) -> list[Revocation]:
+async def revoked(call: ParsedRequest) -> list[Revocation]:
     """List the revoked names, most recent first."""
     return [Revocation(*each) for each in await call.client.revoked()]
 
 
 @operation("PUT", "/revocations/{name}")
-async def revoke_credentials(call: Call) -> Revoked:
+async def revoke_credentials(call: ParsedRequest) -> Revoked:
     """Revoke all credentials with this name."""
     return Revoked(await call.client.revoke_credentials(call.name))
 
 
 @operation("DELETE", "/revocations/{name}", status=204)
-async def allow_credentials(call: Call) -> None:
+async def allow_credentials(call: ParsedRequest) -> None:
     """Lift a revocation."""
     await call.client.allow_credentials(call.name)

@@ -23,7 +23,7 @@ from distinv.api.watching import HistoryPosition, UnfilteredChange, Watch, Watch
 from distinv.client.client import InventoryClient
 from distinv.errors import DistinvError
 from distinv.model import Change, Progress
-from distinv.web.operations import Call, operation
+from distinv.web.operations import ParsedRequest, operation
 from distinv.web.problems import problem
 from distinv.web.requests import WatchQuery
 
@@ -39,7 +39,7 @@ PAUSE_MAX_S = 0.8
 
 
 @operation("GET", "/watch", media=EVENT_STREAM)
-async def watch(call: Call, query: WatchQuery) -> Response:
+async def watch(call: ParsedRequest, query: WatchQuery) -> Response:
     """Stream changes, starting now or after a token.
 
     While nothing changes, a `progress` event is sent every second.

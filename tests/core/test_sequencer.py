@@ -15,7 +15,7 @@ from distinv import config
 from distinv.core import events
 from distinv.core.sequencer import Sequencer, Startup
 from distinv.entry import NodeId
-from distinv.server.backend import Backend, consensus_backend
+from distinv.server.backend import LogBackend, consensus_backend
 from distinv.server.context import Settings
 from distinv.sharedlog.backend import shared_log_backend
 from distinv.sharedlog.relay import LogSettings
@@ -63,7 +63,7 @@ def test_nothing_depends_on_the_class_of_the_sequencer(package: str) -> None:
 @pytest.fixture(params=BACKENDS.values(), ids=BACKENDS.keys())
 def blank(request: pytest.FixtureRequest) -> Iterator[Sequencer]:
     """The sequencer of a server that has just started with an empty disk."""
-    backend: Backend = request.param
+    backend: LogBackend = request.param
     preset, recovered = config.test(), MemoryStorage().recover()
     node = backend.make_node(
         Startup(NodeId(1), "one", "shop", recovered, 0, preset.timing, preset.limits, Random(1), 0)

@@ -32,8 +32,8 @@ from distinv.api.backend import backend_of
 from distinv.api.blocking import run_now
 from distinv.inventory.protocol.commands import Fulfill
 from distinv.partitions.finishing import finish_all
-from distinv.partitions.ordering import Order
-from distinv.partitions.requests import Requests
+from distinv.partitions.ordering import PartitionedOrder
+from distinv.partitions.requests import PartitionRequests
 from distinv.partitions.resolving import resolve
 from distinv.testing import jumping_clock
 
@@ -101,7 +101,7 @@ class FakeClient:
 
 
 class AnyLayout:
-    async def check(self, requests: Requests, numbers: Any) -> None:
+    async def check(self, requests: PartitionRequests, numbers: Any) -> None:
         """Accept any layout."""
 
 
@@ -118,9 +118,11 @@ class Run:
             store.put_item(sku)
             store.receive({sku: random.randint(2, 8)})
 
-    def connect(self, network: TaskGroup, faults: float) -> Requests:
+    def connect(self, network: TaskGroup, faults: float) -> PartitionRequests:
         process = Process(self.random, network, faults)
-        return Requests([FakeClient(store, process) for store in self.stores], 0).within(500)
+        return PartitionRequests([FakeClient(store, process) for store in self.stores], 0).within(
+            500
+        )
 
     async def call(self, network: TaskGroup, reference: str, key: str | None) -> None:
         random, reported = self.random, "maybe"
@@ -128,7 +130,7 @@ class Run:
         ships = calls.ship(self.orders[reference], reference=reference).operations
         with anyio.move_on_after(random.uniform(0, 2) if random.random() < self.faults else None):
             try:
-                await Order(self.connect(network, self.faults), ships, key).sell()
+                await PartitionedOrder(self.connect(network, self.faults), ships, key).sell()
                 assert self.sold(reference) == self.orders[reference]
                 reported = "sold"
             except (Unavailable, InsufficientStock):
@@ -190,7 +192,7 @@ class Run:
         was_sold = bool(self.sold(key))
         ships = calls.ship(self.orders[key], reference=key).operations
         async with anyio.create_task_group() as network:
-            accepted, _ = await Order(self.connect(network, 0), ships, key).sell()
+            accepted, _ = await PartitionedOrder(self.connect(network, 0), ships, key).sell()
         assert (accepted.replayed, self.sold(key)) == (was_sold, self.orders[key])
 
 

@@ -12,14 +12,14 @@ import pytest
 
 from distinv import InvalidRequest, InventoryStore
 from distinv.sync import Till
-from distinv.till.records import Mark, Position, Progress, Sale, Stamp
+from distinv.till.records import JournalMark, ReceiptProgress, Sale, Stamp, TillPosition
 
 CLASSES = {
-    "SELECT position FROM till": Position,
+    "SELECT position FROM till": TillPosition,
     "SELECT sale FROM receipts": Sale,
     "SELECT stamp FROM receipts": Stamp,
-    "SELECT progress FROM receipts": Progress,
-    "SELECT mark FROM marks": Mark,
+    "SELECT progress FROM receipts": ReceiptProgress,
+    "SELECT mark FROM marks": JournalMark,
 }
 
 

@@ -10,9 +10,9 @@ from support.runtime.stopped_server_kit import SOLE, THREE, Log
 
 from distinv import ConfigError, InventoryStore, StorageError, calls
 from distinv.inventory.database.contents import EMPTY_STATE
-from distinv.runtime.data_dir.applied_file import AppliedFile, Mark
+from distinv.runtime.data_dir.applied_file import AppliedFile, AppliedMark
 from distinv.runtime.maintenance import backlog
-from distinv.runtime.maintenance.backlog import Backlog, read_backlog
+from distinv.runtime.maintenance.backlog import UnappliedEntries, read_backlog
 from distinv.runtime.maintenance.backup import back_up, back_up_store
 from distinv.runtime.maintenance.stores import state_of
 from distinv.runtime.snapshots import STORE_FILE
@@ -48,7 +48,7 @@ def test_running_server_is_awaited_only_until_it_has_flushed(log, tmp_path, monk
     log.directory(tmp_path, stored=3, journaled=0)
     clock = Clock(monkeypatch, lambda: log.store(tmp_path / STORE_FILE, 5))
     with closing(AppliedFile(tmp_path, log.mark(5))):
-        assert read_backlog(tmp_path) == Backlog()
+        assert read_backlog(tmp_path) == UnappliedEntries()
     assert clock.now_s == 0.5
 
 
@@ -57,19 +57,19 @@ def test_hanging_server_is_awaited_for_two_seconds(log, tmp_path, monkeypatch):
     log.directory(tmp_path, stored=3)
     clock = Clock(monkeypatch)
     with closing(AppliedFile(tmp_path, log.mark(5))):
-        assert read_backlog(tmp_path) == Backlog(tuple(log.entries[3:5]))
+        assert read_backlog(tmp_path) == UnappliedEntries(tuple(log.entries[3:5]))
     assert clock.now_s == 2
 
 
 def test_stopped_server_with_a_complete_store_has_no_backlog(log, tmp_path):
-    assert read_backlog(log.directory(tmp_path, applied=6)) == Backlog()
+    assert read_backlog(log.directory(tmp_path, applied=6)) == UnappliedEntries()
 
 
 def test_entries_that_the_store_got_before_it_was_copied_are_skipped(log, tmp_path):
     copy = log.store(tmp_path / "copy", 4)
     with pytest.raises(StorageError, match="replaced while it was being copied"):
-        Backlog(tuple(log.entries[5:])).apply_to(copy)
-    Backlog(tuple(log.entries[2:])).apply_to(copy)
+        UnappliedEntries(tuple(log.entries[5:])).apply_to(copy)
+    UnappliedEntries(tuple(log.entries[2:])).apply_to(copy)
     assert state_of(copy).position == log.machine.position
 
 
@@ -83,7 +83,7 @@ def test_journal_that_lost_an_applied_entry_gives_the_entries_before_it(log, tmp
 @pytest.mark.slow
 def test_journal_with_another_history_than_the_applied_one_gives_nothing(log, tmp_path):
     log.directory(tmp_path, stored=3)
-    AppliedFile(tmp_path, Mark(6, bytes(16))).close()
+    AppliedFile(tmp_path, AppliedMark(6, bytes(16))).close()
     found = read_backlog(tmp_path)
     assert (found.entries, found.is_cut_short) == ((), True)
     assert "Entries from 4 on are omitted" in found.warning

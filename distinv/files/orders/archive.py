@@ -17,7 +17,7 @@ from attrs import frozen
 from distinv._util.messages import Message
 from distinv.files.orders.balance import OrderBalance
 from distinv.files.orders.ledger import BookedOrders
-from distinv.files.orders.order import ORDERED, Order, OrderPlan
+from distinv.files.orders.order import ORDERED, FileOrder, OrderPlan
 from distinv.files.orders.quantities import by_sku
 from distinv.files.questions import answer
 from distinv.files.reading.options import ReadingOptions
@@ -31,7 +31,7 @@ class ArchiveCheck:
     ledger: BookedOrders
     options: ReadingOptions
 
-    def is_unknown(self, order: Order, *, assume_new: bool = False) -> bool:
+    def is_unknown(self, order: FileOrder, *, assume_new: bool = False) -> bool:
         """Return whether archived history could change what is to be booked for the order.
 
         `assume_new` anticipates the answer that whatever the ledger lacks was never booked.
@@ -48,7 +48,7 @@ class ArchiveCheck:
             return self._is_sale_unknown(order, booked, assume_new)
         return not assume_new and self._is_return_unknown(order, booked)
 
-    def _is_return_unknown(self, order: Order, booked: OrderBalance) -> bool:
+    def _is_return_unknown(self, order: FileOrder, booked: OrderBalance) -> bool:
         """Return whether a separate return, which the ledger lacks, could be in the archive.
 
         Booking it would then put the same goods back a second time.
@@ -65,7 +65,7 @@ class ArchiveCheck:
                 return True
         return False
 
-    def _is_sale_unknown(self, order: Order, booked: OrderBalance, assume_new: bool) -> bool:
+    def _is_sale_unknown(self, order: FileOrder, booked: OrderBalance, assume_new: bool) -> bool:
         """Return whether the archive could matter for a sold or cancelled order.
 
         An archived sale is invisible, so the import would sell it again, or fail to take it back.
@@ -86,7 +86,7 @@ class ArchiveCheck:
         may_have_archived_parcel = booked.history == "near" and not assume_new
         return may_have_archived_parcel and self._needs_every_parcel(order, booked, in_ledger)
 
-    def _is_absent_order_unknown(self, order: Order, assume_new: bool) -> bool:
+    def _is_absent_order_unknown(self, order: FileOrder, assume_new: bool) -> bool:
         """Return whether an order without any units in the ledger may have an archived sale."""
         if self.ledger.is_cancelled(order.reference):
             return False  # An import has recorded that it was never sold.
@@ -98,7 +98,7 @@ class ArchiveCheck:
         return not assume_new
 
     def _needs_every_parcel(
-        self, order: Order, booked: OrderBalance, in_ledger: Counter[str]
+        self, order: FileOrder, booked: OrderBalance, in_ledger: Counter[str]
     ) -> bool:
         """Return whether a further, archived parcel would add to the units to take back."""
         ordered = by_sku(order.units(*ORDERED))
@@ -109,7 +109,7 @@ class ArchiveCheck:
         # The file does not state the quantity, or states more than the ledger has.
         return bool(order.emptied or ordered - in_ledger)
 
-    def _doubt_about(self, order: Order) -> Message:
+    def _doubt_about(self, order: FileOrder) -> Message:
         if self.ledger.move is not None:
             return Message(
                 "cannot tell whether order {reference!r} was booked before the stock was imported "
@@ -122,7 +122,7 @@ class ArchiveCheck:
             reference=order.reference,
         )
 
-    def plan_unknown(self, order: Order) -> OrderPlan:
+    def plan_unknown(self, order: FileOrder) -> OrderPlan:
         """Ask about an order for which `is_unknown` holds, or leave it out if the user said so."""
         if self.options.archived_orders == "skip":
             return OrderPlan.ignoring(order, _LEFT_OUT)

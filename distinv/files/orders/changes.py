@@ -22,7 +22,7 @@ from distinv.files.checking.preview import Key
 from distinv.files.orders.balance import OrderBalance
 from distinv.files.orders.days import FIXED_DATE, may_be_same_order
 from distinv.files.orders.ledger import BookedOrders
-from distinv.files.orders.order import ORDERED, Order, OrderPlan
+from distinv.files.orders.order import ORDERED, FileOrder, OrderPlan
 from distinv.files.orders.quantities import by_sku, minus_skus
 from distinv.files.orders.reversals import BookedOperation
 from distinv.files.orders.verdicts import status_question
@@ -41,7 +41,7 @@ _LEVELS_SHOWN = 3
 class OrderComparison:
     """The units of an order in the file and in the ledger."""
 
-    order: Order
+    order: FileOrder
     booked: OrderBalance
     ordered: Counter[Key]
     """The units that the file lists, including cancelled and returned lines."""
@@ -55,7 +55,7 @@ class OrderComparison:
     """The units that were cancelled earlier, but that the file lists as sold."""
 
     @classmethod
-    def of(cls, order: Order, booked: OrderBalance) -> OrderComparison:
+    def of(cls, order: FileOrder, booked: OrderBalance) -> OrderComparison:
         """Work out the differences once, for both the question about a change and its booking."""
         ordered = order.units(*ORDERED)
         kept = order.units("sold")
@@ -94,7 +94,7 @@ class OrderComparison:
         self.surplus = Counter()
 
 
-def _reinstated(order: Order, booked: OrderBalance, sold: Counter[Key]) -> Counter[Key]:
+def _reinstated(order: FileOrder, booked: OrderBalance, sold: Counter[Key]) -> Counter[Key]:
     """Return the units that were cancelled earlier, but that the file lists as sold.
 
     They need a question, because an export from before the cancellation looks just the same.
@@ -193,7 +193,7 @@ class ChangeCheck:
                 )
         return None
 
-    def _is_other_day(self, order: Order, booked: OrderBalance) -> bool:
+    def _is_other_day(self, order: FileOrder, booked: OrderBalance) -> bool:
         """Return whether no date in the file fits a booked one, as when receipt numbers restart."""
         date_heading = heading_of(self.table.heading_for("date"))
         is_order_date = self.table.layout.grouped or bool(FIXED_DATE.fullmatch(date_heading))
@@ -306,7 +306,7 @@ def _other_return(comparison: OrderComparison) -> Message | None:
     )
 
 
-def _is_other_time(order: Order, booked: Sequence[BookedOperation]) -> bool:
+def _is_other_time(order: FileOrder, booked: Sequence[BookedOperation]) -> bool:
     """Return whether no booked movement fits the order's time. A missing time fits any other.
 
     Equal lines at another time may be a second sale with a reused number, and not a repetition.

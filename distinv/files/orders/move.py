@@ -24,7 +24,7 @@ from distinv.api.history.names import SALE_ENTRY_KINDS
 from distinv.files.booking.marks import looks_marked
 from distinv.files.booking.moved_stock import end_of_ledger, was_moved
 from distinv.files.booking.senders import Senders
-from distinv.files.orders.order import Order
+from distinv.files.orders.order import FileOrder
 from distinv.files.reading.import_rows import ImportRow
 from distinv.files.timing.spellings import read_time
 from distinv.inventory.protocol.commands import Metadata
@@ -107,7 +107,7 @@ class InitialMove:
             return None
         return cls(time_us_of(first.at))
 
-    def precedes(self, order: Order) -> bool:
+    def precedes(self, order: FileOrder) -> bool:
         """Return whether an order is known to be later than the move."""
         rows = [*order.of(*order.rows), *[line.row for line in order.emptied]]
         verdicts = {self._is_dated_later(row) for row in rows} - {None}

@@ -21,7 +21,7 @@ from distinv.files.orders.archive import ArchiveCheck
 from distinv.files.orders.balance import OrderBalance
 from distinv.files.orders.changes import ChangeCheck, OrderComparison, contradiction
 from distinv.files.orders.ledger import BookedOrders
-from distinv.files.orders.order import ORDERED, PLANNED_SEQ, UNSOLD, Order, OrderPlan, TakeBack
+from distinv.files.orders.order import ORDERED, PLANNED_SEQ, UNSOLD, FileOrder, OrderPlan, TakeBack
 from distinv.files.orders.quantities import by_sku, minus_skus, units_of
 from distinv.files.orders.verdicts import Role
 from distinv.files.questions import answer
@@ -41,7 +41,7 @@ class Planner:
         self._archive = ArchiveCheck(ledger, table.options)
         self._changes = ChangeCheck(ledger, table)
 
-    def fill_in(self, order: Order) -> list[int]:
+    def fill_in(self, order: FileOrder) -> list[int]:
         """Give the order's emptied lines the units that were sold, and return those lines.
 
         Some shops, such as Amazon, set the quantity of a cancelled line to 0.
@@ -65,7 +65,7 @@ class Planner:
                     filled_lines.append(row.line)
         return filled_lines
 
-    def _sold_but_unlisted(self, order: Order) -> Counter[Key]:
+    def _sold_but_unlisted(self, order: FileOrder) -> Counter[Key]:
         """Return the sold units for which no quantity in the file accounts.
 
         A cancelled line whose quantity the shop has set to 0 stands for these units.
@@ -79,7 +79,7 @@ class Planner:
                 unlisted.setdefault((line.row.sku, MAIN), 0)
         return unlisted
 
-    def is_unrecorded_cancellation(self, order: Order) -> bool:
+    def is_unrecorded_cancellation(self, order: FileOrder) -> bool:
         """Return whether an order was cancelled before any sale, and the ledger does not say so.
 
         It then needs an entry, or an older export in which it is still paid would sell it.
@@ -93,7 +93,7 @@ class Planner:
             return True  # The user has stated that the archive has no sale either.
         return not self._archive.is_unknown(order)
 
-    def shortcut(self, order: Order) -> OrderPlan | None:
+    def shortcut(self, order: FileOrder) -> OrderPlan | None:
         """Quickly plan a plain sale that is new, or is booked exactly as listed.
 
         Most orders are of these two kinds. Return None for any other, which needs `plan`.
@@ -114,7 +114,7 @@ class Planner:
             return None
         return OrderPlan(sale=rows)
 
-    def plan(self, order: Order, balances: dict[str, OrderBalance]) -> OrderPlan:
+    def plan(self, order: FileOrder, balances: dict[str, OrderBalance]) -> OrderPlan:
         """Plan an order, unless it needs an answer or is to be left out.
 
         `balances` caches the ledger by reference. It is updated as if the plan were applied, so
@@ -167,7 +167,7 @@ class Planner:
     def _plan_return(
         self,
         plan: OrderPlan,
-        order: Order,
+        order: FileOrder,
         row: ImportRow,
         wanted: int,
         balances: dict[str, OrderBalance],
@@ -231,7 +231,7 @@ def _limited(rows: Iterable[ImportRow], due: Counter[Key]) -> Iterator[ImportRow
             yield replace(row, quantity=share)
 
 
-def _unsold_lines(order: Order, sold: Counter[str]) -> dict[int, str]:
+def _unsold_lines(order: FileOrder, sold: Counter[str]) -> dict[int, str]:
     """Return the lines to report as ignored, because they neither sell nor take back anything."""
     lines = {row.line for row in order.of("skip", "void")}
     lines |= {row.line for row in order.of("cancelled", "returned") if not sold[row.sku]}
@@ -241,7 +241,7 @@ def _unsold_lines(order: Order, sold: Counter[str]) -> dict[int, str]:
 
 
 def _take_back_by_status(
-    order: Order, booked: OrderBalance, no_longer_sold: Counter[Key]
+    order: FileOrder, booked: OrderBalance, no_longer_sold: Counter[Key]
 ) -> list[TakeBack]:
     """Take back the sold units of returned and cancelled lines, unless they are already back."""
     missing = minus_skus(no_longer_sold, booked.back)
@@ -274,7 +274,7 @@ def _due_returns(
     return should_be_back - already_back - back_elsewhere
 
 
-def _unmatched_question(order: Order, row: ImportRow, *, is_doubtful: bool) -> Question:
+def _unmatched_question(order: FileOrder, row: ImportRow, *, is_doubtful: bool) -> Question:
     """Ask about a return without a sale or, if `is_doubtful`, one that may be booked already."""
     returned = {"reference": order.reference, "quantity": row.quantity, "sku": row.sku}
     if is_doubtful:

@@ -15,7 +15,7 @@ from attrs import frozen
 from distinv._util.messages import Message
 from distinv.files.checking.preview import key_of
 from distinv.files.orders.first_pass import OrderPass
-from distinv.files.orders.order import Order
+from distinv.files.orders.order import FileOrder
 from distinv.files.orders.quantities import units_of
 from distinv.files.orders.verdicts import Role, Verdict, status_question
 from distinv.files.questions import answer
@@ -29,7 +29,7 @@ _REPEATED = Message("repeating a line under another status")
 @frozen
 class Repetitions:
     first_pass: OrderPass
-    order: Order
+    order: FileOrder
     verdicts: Mapping[int, Verdict]
     """The verdict on each line of the order, by line number."""
 
@@ -141,7 +141,7 @@ def _most_complete_first(listing: Sequence[ImportRow]) -> tuple[object, ...]:
     return -ordered, -returned, not_cancelled, times, sorted(units_of(listing).items())
 
 
-def _repeated_question(order: Order, sku: str, has_same_locations: bool) -> Question:
+def _repeated_question(order: FileOrder, sku: str, has_same_locations: bool) -> Question:
     """Ask whether the listings of an item add up. Counting them once needs a clear location."""
     add = answer(Message("add up such lines"), repeated_lines="add")
     if not has_same_locations:

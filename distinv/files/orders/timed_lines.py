@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 
 from distinv.files.orders.ledger import BookedOrders
-from distinv.files.orders.order import PLANNED_SEQ, Order, OrderPlan, TakeBack, earliest_time
+from distinv.files.orders.order import PLANNED_SEQ, FileOrder, OrderPlan, TakeBack, earliest_time
 from distinv.files.timing.included import TimedLine, dated_lines
 
 
 def dated_order_lines(
-    planned: Iterable[tuple[Order, OrderPlan]], plain_sales: Iterable[Order]
+    planned: Iterable[tuple[FileOrder, OrderPlan]], plain_sales: Iterable[FileOrder]
 ) -> Iterator[TimedLine]:
     """Yield the sales and returns that will be booked with a time."""
     for _, plan in planned:
@@ -24,7 +24,7 @@ def dated_order_lines(
 
 
 def undated_returns(
-    planned: Sequence[tuple[Order, OrderPlan]], ledger: BookedOrders
+    planned: Sequence[tuple[FileOrder, OrderPlan]], ledger: BookedOrders
 ) -> list[TimedLine]:
     """Return the returns that will be booked as of now, if their sales have an earlier time."""
     new_sales_us = {order.reference: earliest_time(plan.sale) for order, plan in planned}
@@ -46,7 +46,7 @@ def undated_returns(
 
 
 def cancellations(
-    planned: Sequence[tuple[Order, OrderPlan]], ledger: BookedOrders
+    planned: Sequence[tuple[FileOrder, OrderPlan]], ledger: BookedOrders
 ) -> list[TimedLine]:
     """Return the lines that cancel or reduce a booked sale, each with the time of that sale."""
     lines = []

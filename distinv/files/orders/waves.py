@@ -15,11 +15,11 @@ from distinv.errors import NotFound
 from distinv.files.booking.importing import in_parts
 from distinv.files.checking.figures import free_units
 from distinv.files.checking.preview import sum_by_level
-from distinv.files.orders.order import Order, OrderPlan
+from distinv.files.orders.order import FileOrder, OrderPlan
 from distinv.inventory.protocol.rules import LIMITS
 
 
-def references_of(order: Order) -> list[str]:
+def references_of(order: FileOrder) -> list[str]:
     """Return the references whose entries decide an order's plan."""
     return [order.reference, *order.sales_named()]
 
@@ -40,9 +40,11 @@ async def scarce_skus(backend: Backend, plans: Sequence[OrderPlan]) -> set[str]:
     return scarce
 
 
-def in_waves(planned: Sequence[tuple[Order, OrderPlan]], scarce: Set[str]) -> list[list[Order]]:
+def in_waves(
+    planned: Sequence[tuple[FileOrder, OrderPlan]], scarce: Set[str]
+) -> list[list[FileOrder]]:
     """Put each order into the earliest wave that follows all that it depends on."""
-    waves: list[list[Order]] = []
+    waves: list[list[FileOrder]] = []
     earliest_by_reference: Counter[str] = Counter()
     earliest_by_sku: Counter[str] = Counter()
     for order, plan in planned:

@@ -58,7 +58,7 @@ class Horizon(msgspec.Struct, frozen=True, array_like=True):
         return record if record is not None and record.seq > self.seq else None
 
 
-class Gap(msgspec.Struct, frozen=True):
+class LostRange(msgspec.Struct, frozen=True):
     """A range of commands whose ledger rows were lost to damage. Their effects remain."""
 
     first_seq: int
@@ -81,7 +81,7 @@ class Salvage(msgspec.Struct, frozen=True, array_like=True):
     time_us: int = 0
     last_reservation: int = 0
     last_count: int = 0
-    gaps: tuple[Gap, ...] = ()
+    gaps: tuple[LostRange, ...] = ()
     irreversible_to: int = 0
     """The commands up to this seq may have been reversed without a remaining trace."""
 

@@ -33,7 +33,7 @@ A read is retried if a concurrent write makes the checksum fail.
 """
 
 
-class Mark(NamedTuple):
+class AppliedMark(NamedTuple):
     index: int  # type: ignore[assignment]  # as in Position
     hash: bytes
 
@@ -44,7 +44,7 @@ class AppliedFile:
     The writer holds a shared lock on the file, so readers can tell that a server is updating it.
     """
 
-    def __init__(self, data_dir: Path, mark: Mark) -> None:
+    def __init__(self, data_dir: Path, mark: AppliedMark) -> None:
         """Open the file, and record `mark` as the last applied entry. Raises StorageError."""
         self._path = data_dir / APPLIED_FILE
         self._index = -1
@@ -82,7 +82,7 @@ class AppliedFile:
         self._file.close()
 
 
-def read_mark(data_dir: Path) -> Mark | None:
+def read_mark(data_dir: Path) -> AppliedMark | None:
     """Return the last applied entry's index and hash, or None if the file is unreadable or missing.
 
     Earlier releases do not write the file.
@@ -90,7 +90,7 @@ def read_mark(data_dir: Path) -> Mark | None:
     with suppress(OSError, struct.error):
         for _ in range(_TRIES):
             data = (data_dir / APPLIED_FILE).read_bytes()[: _FORMAT.size]
-            mark = Mark(*_FORMAT.unpack(data)[:2])
+            mark = AppliedMark(*_FORMAT.unpack(data)[:2])
             if data == _encode(*mark):
                 return mark
     return None

@@ -17,7 +17,7 @@ from distinv.entry import Entry, EntryKind, VoterSet, decode_voters, follows
 from distinv.errors import StorageError
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.contents import StoreState, read_state
-from distinv.runtime.data_dir.applied_file import Mark, has_writer, read_mark
+from distinv.runtime.data_dir.applied_file import AppliedMark, has_writer, read_mark
 from distinv.runtime.maintenance.replay_failure import reporting_crashes
 from distinv.runtime.maintenance.stores import read_with
 from distinv.runtime.snapshots import STORE_FILE
@@ -29,7 +29,7 @@ _POLL_S = 0.02
 
 
 @frozen
-class Backlog:
+class UnappliedEntries:
     """The committed entries that follow the store's position, and any doubts about the rest."""
 
     entries: tuple[Entry, ...] = ()
@@ -55,7 +55,7 @@ class Backlog:
                 machine.apply(entry, build_results=False)
 
 
-def read_backlog(data_dir: Path, known: StoreState | None = None) -> Backlog:
+def read_backlog(data_dir: Path, known: StoreState | None = None) -> UnappliedEntries:
     """Return the log entries that the server has applied but not yet saved to the store file.
 
     Raises StorageError if reading fails but a retry could succeed. If the entries are permanently
@@ -72,7 +72,7 @@ def read_backlog(data_dir: Path, known: StoreState | None = None) -> Backlog:
     wait_s = _FLUSH_WAIT_S if is_running else 0
     state = _wait_for_flush(data_dir / STORE_FILE, known, applied, wait_s)
     if is_running and state.index >= applied:
-        return Backlog()
+        return UnappliedEntries()
 
     tail = read_tail(data_dir / "journal", state.position)
     marked = _count_marked(tail, state, mark)
@@ -84,7 +84,7 @@ def read_backlog(data_dir: Path, known: StoreState | None = None) -> Backlog:
         return _backlog_with_loss(tail, state, applied)
     if is_running:
         # The server answers only after it has updated the mark, so later entries do not matter.
-        return Backlog(tail.entries[:marked])
+        return UnappliedEntries(tail.entries[:marked])
     return _backlog_of_stopped_server(tail, state, marked)
 
 
@@ -100,7 +100,7 @@ def _wait_for_flush(
     return state
 
 
-def _backlog_with_loss(tail: Tail, state: StoreState, applied: int) -> Backlog:
+def _backlog_with_loss(tail: Tail, state: StoreState, applied: int) -> UnappliedEntries:
     """Return the usable part of a journal that has lost an entry that the server has applied."""
     readable = tail.entries[: _count_committed(tail, state, 0)]
     if state.index + len(readable) >= applied:
@@ -111,10 +111,10 @@ def _backlog_with_loss(tail: Tail, state: StoreState, applied: int) -> Backlog:
         f"{_describe_missing(tail, state, applied)}. Entries from {first_omitted} on are omitted; "
         "use another server if you can"
     )
-    return Backlog(readable, warning, is_cut_short=True)
+    return UnappliedEntries(readable, warning, is_cut_short=True)
 
 
-def _backlog_of_stopped_server(tail: Tail, state: StoreState, marked: int) -> Backlog:
+def _backlog_of_stopped_server(tail: Tail, state: StoreState, marked: int) -> UnappliedEntries:
     """Return the entries that are known to be committed, with a warning about any others.
 
     The other servers may have committed the remaining entries, or may have replaced them.
@@ -135,7 +135,9 @@ def _backlog_of_stopped_server(tail: Tail, state: StoreState, marked: int) -> Ba
             "succeeded. If possible, use a running server of this release; otherwise see "
             "`distinv recover`"
         )
-    return Backlog(committed, "; ".join(warnings), undecided, is_cut_short=tail.error is not None)
+    return UnappliedEntries(
+        committed, "; ".join(warnings), undecided, is_cut_short=tail.error is not None
+    )
 
 
 def _describe_missing(tail: Tail, state: StoreState, applied: int) -> str:
@@ -146,7 +148,7 @@ def _describe_missing(tail: Tail, state: StoreState, applied: int) -> str:
     )
 
 
-def _count_marked(tail: Tail, state: StoreState, mark: Mark | None) -> int | None:
+def _count_marked(tail: Tail, state: StoreState, mark: AppliedMark | None) -> int | None:
     """Return how many of the journal entries in `tail` the server has applied.
 
     Return None if `tail` lacks an entry that the server has applied.

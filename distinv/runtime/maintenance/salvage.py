@@ -30,9 +30,9 @@ from distinv.inventory.database.remains import HISTORY, copy_remains, remaining_
 from distinv.inventory.database.replay import OPENING_TYPES, Replay, StoredReplay
 from distinv.inventory.database.wal_remains import merge_readable_frames
 from distinv.inventory.protocol.outcomes import decode_recorded
-from distinv.inventory.state.horizon import Gap
+from distinv.inventory.state.horizon import LostRange
 from distinv.runtime.data_dir.applied_file import read_mark
-from distinv.runtime.maintenance.backlog import Backlog, read_backlog
+from distinv.runtime.maintenance.backlog import UnappliedEntries, read_backlog
 from distinv.runtime.maintenance.copies import (
     publish,
     staging,
@@ -66,7 +66,7 @@ class Salvaged:
     """The damaged tables that were rebuilt without loss."""
     incomplete: tuple[str, ...] = ()
     """The damaged tables whose rows may still be missing or outdated."""
-    lost: tuple[Gap, ...] = ()
+    lost: tuple[LostRange, ...] = ()
     recount: tuple[tuple[str, str, int], ...] = ()
     """The levels that were taken off sale, as (sku, location, last known units on hand)."""
     warning: str = ""
@@ -219,11 +219,13 @@ def _from_intact_rows(source: Path, copy: Path, state: StoreState, made: Path) -
     )
 
 
-def _backlog_of(source: Path, state: StoreState) -> Backlog:
+def _backlog_of(source: Path, state: StoreState) -> UnappliedEntries:
     """Return the journal's entries after `state`, unless the user named only the store file."""
-    backlog = read_backlog(source, state) if source.is_dir() else Backlog()
+    backlog = read_backlog(source, state) if source.is_dir() else UnappliedEntries()
     if source.name == STORE_FILE and source.with_name("journal").is_dir():
-        return Backlog(warning="commands that are only in the server's journal are omitted")
+        return UnappliedEntries(
+            warning="commands that are only in the server's journal are omitted"
+        )
     return backlog
 
 
@@ -247,7 +249,7 @@ def _from_journal(data_dir: Path, state: StoreState | None, made: Path) -> Salva
 def _leads_to(state: StoreState, entries: tuple[Entry, ...], made: Path) -> bool:
     """Apply the entries to a new store, and return whether the result agrees with `state`."""
     try:
-        Backlog(entries).apply_to(made)
+        UnappliedEntries(entries).apply_to(made)
     except ReplayFailed:
         return False  # The damaged store is already past that entry.
     # A command that the server rejected because of the damage would succeed now.
@@ -255,8 +257,8 @@ def _leads_to(state: StoreState, entries: tuple[Entry, ...], made: Path) -> bool
 
 
 def _before_crash(
-    data_dir: Path, backlog: Backlog, made: Path
-) -> tuple[Backlog, tuple[OmittedCommand, ...]]:
+    data_dir: Path, backlog: UnappliedEntries, made: Path
+) -> tuple[UnappliedEntries, tuple[OmittedCommand, ...]]:
     """Cut the backlog before an entry that crashes the state machine, and list what is cut off.
 
     `recover` fails on such a journal, so the undecided entries before the crash are kept here.
@@ -277,10 +279,10 @@ def _before_crash(
     )
     if backlog.is_cut_short:
         warning = _joined(warning, "later entries may be unreadable, and are not listed")
-    return Backlog(entries[:kept], warning), tuple(commands_in(entries[kept:]))
+    return UnappliedEntries(entries[:kept], warning), tuple(commands_in(entries[kept:]))
 
 
-def _apply_exactly(backlog: Backlog, made: Path, rebuild: Rebuild) -> bool:
+def _apply_exactly(backlog: UnappliedEntries, made: Path, rebuild: Rebuild) -> bool:
     """Apply the journal's last entries. Return False if a loss may have changed an outcome.
 
     Clients may have been told the original outcomes, so the salvaged store must not have others.

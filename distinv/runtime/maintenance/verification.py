@@ -21,7 +21,7 @@ from distinv.inventory.database.schema import NewerSchema, check_copy
 from distinv.inventory.ledger.ledger_blocks import LedgerReader
 from distinv.plugins.manager import Plugins
 from distinv.runtime.data_dir.applied_file import applied_index
-from distinv.runtime.maintenance.backlog import Backlog, read_backlog
+from distinv.runtime.maintenance.backlog import UnappliedEntries, read_backlog
 from distinv.runtime.maintenance.copies import copy_in_use
 from distinv.runtime.maintenance.stores import (
     outvoted_problem,
@@ -90,12 +90,12 @@ def verify(path: Path) -> Verified:
             backlog = read_backlog(path)
         # The store can still be checked, and may be the cause of this error.
         except StorageError as error:
-            backlog = Backlog(warning=str(error))
+            backlog = UnappliedEntries(warning=str(error))
         found = _verified_with(backlog, store)
         return _with_journal(found, path)
 
 
-def _verified_with(backlog: Backlog, store: Path) -> Verified:
+def _verified_with(backlog: UnappliedEntries, store: Path) -> Verified:
     """Verify the store, and then a copy of it to which the backlog has been applied."""
     found = _verified(store)
     if found.problems:

@@ -5,7 +5,7 @@ import json
 import pytest
 from support.counting_shop import CountingShop
 
-from distinv.files.orders.order import Order
+from distinv.files.orders.order import FileOrder
 
 PLAIN = "reference,sku,quantity,reason"
 
@@ -54,7 +54,7 @@ def test_order_without_a_return_can_write_goods_off(shop):
 def test_rerun_books_nothing_if_an_earlier_release_has_kept_the_reason(shop, monkeypatch):
     rows = [f"{PLAIN},returned_quantity", "17,A,5,damaged,2"]
     with monkeypatch.context() as released:
-        released.setattr(Order, "drop_reasons_of_returns", lambda order: None)
+        released.setattr(FileOrder, "drop_reasons_of_returns", lambda order: None)
         shop.load("orders", *rows)
     rerun = shop.load("orders", *rows)
     assert not rerun.errors

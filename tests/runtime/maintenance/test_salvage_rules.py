@@ -12,7 +12,7 @@ from support.runtime.stopped_server_kit import Log, opened, rows_of, tamper, tim
 
 from distinv import calls, errors
 from distinv.inventory.apply.execution import Execution
-from distinv.inventory.state.horizon import Gap
+from distinv.inventory.state.horizon import LostRange
 from distinv.runtime.maintenance import salvage as salvage_module
 from distinv.runtime.maintenance.salvage import Salvaged, salvage
 from distinv.runtime.maintenance.stores import state_of
@@ -123,9 +123,9 @@ def test_lost_sessions_are_reported_but_cost_no_stock(salvaged, new):
 def test_gaps_name_their_seqs_and_the_times_around_them(salvaged, new):
     found = salvaged(Log(*STOCKED, *[sale()] * 5), lose(1, 4, 5, 8))
     assert found.lost == (
-        Gap(1, 1, 0, time_of(4)),
-        Gap(4, 5, time_of(5), time_of(8)),
-        Gap(8, 8, time_of(9), time_of(10)),
+        LostRange(1, 1, 0, time_of(4)),
+        LostRange(4, 5, time_of(5), time_of(8)),
+        LostRange(8, 8, time_of(9), time_of(10)),
     )
     assert (found.seq, found.recount, stock_in(new)["MUG"]) == (9, (), (5, 0, 0))
 

@@ -11,7 +11,7 @@ from distinv import InventoryStore, Limits
 from distinv.entry import Ballot, EntryKind, Voter, VoterSet, encode_voters, make_entry
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.schema import open_second
-from distinv.runtime.data_dir.applied_file import AppliedFile, Mark
+from distinv.runtime.data_dir.applied_file import AppliedFile, AppliedMark
 from distinv.runtime.snapshots import STORE_FILE
 from distinv.storage.api import BaseRecord, EntryRecord, IdentityRecord, PromiseRecord
 from distinv.storage.journal import Journal
@@ -65,7 +65,7 @@ class Log:
             self.append(SessionCommand(session, number, number, call.encode()))
 
     def mark(self, index):
-        return Mark(index, self.entries[index - 1].hash)
+        return AppliedMark(index, self.entries[index - 1].hash)
 
     def base(self, index):
         return BaseRecord(self.entries[index - 1].position, time_of(index), 1, BALLOT, self._voters)

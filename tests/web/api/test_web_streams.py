@@ -14,7 +14,7 @@ from distinv.api.json_values import as_json
 from distinv.credentials import make_claims
 from distinv.testing import MemoryCluster, jumping_clock
 from distinv.web import watching
-from distinv.web.operations import Call
+from distinv.web.operations import ParsedRequest
 from distinv.web.requests import WatchQuery
 from distinv.wire.keyring import make_credential
 
@@ -27,7 +27,7 @@ def anyio_backend(request):
 
 
 async def open_stream(client, **query):
-    response = await watching.watch(Call(client, "", 0, None, None), WatchQuery(**query))
+    response = await watching.watch(ParsedRequest(client, "", 0, None, None), WatchQuery(**query))
     return aclosing(response.body_iterator)
 
 

@@ -30,7 +30,7 @@ from distinv.inventory.state.numbering import SkippedRange
 from distinv.multicast.api import MulticastFactory
 from distinv.runtime.maintenance.new_cluster import first_records
 from distinv.server.admin.cluster_keys import make_endpoint
-from distinv.server.backend import Backend
+from distinv.server.backend import LogBackend
 from distinv.server.context import Context
 from distinv.server.engine import Engine, Start, Turn
 from distinv.server.peers.affiliation import Affiliation
@@ -295,7 +295,7 @@ class SimServer(Process):
         world.note(self.name, f"started; last log entry is {self.engine.node.log.last_index}")
         self.wake(world.now + 10)
 
-    def _backend(self) -> Backend | None:
+    def _backend(self) -> LogBackend | None:
         """Return the engine's sequencer, or None for the built-in log. Relays override this."""
         return None
 

@@ -19,7 +19,7 @@ from distinv.core.events import LogEvent
 from distinv.entry import SnapshotHead
 from distinv.errors import LogLost, LogUnavailable, StoreDamaged
 from distinv.inventory.apply.machine import StateMachine
-from distinv.server.backend import Backend
+from distinv.server.backend import LogBackend
 from distinv.server.engine import Engine, Turn
 from distinv.server.store.snapshot_sender import SnapshotSource
 from distinv.sharedlog.api import LogRecord
@@ -106,7 +106,7 @@ class RelayServer(SimServer):
     service: SimService
     clogged_until = 0
 
-    def _backend(self) -> Backend:
+    def _backend(self) -> LogBackend:
         return shared_log_backend(LogSettings("the log", lambda: [self.address]))
 
     def _check(self, engine: Engine, now: int) -> None:
