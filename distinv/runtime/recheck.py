@@ -2,7 +2,6 @@
 
 Each check is a task of the server loop, and reads its files in a worker thread:
 
-- A store from an older release has no checksums, so it may have damage that nothing has noticed.
 - A store or journal may only have seemed damaged. SQLite reports a read error as damage, so a
   passing fault of a disk marks an intact store. Normally another server then replaces it. If none
   can, as when the servers share that disk, the server checks its own file in full, and opens it
@@ -70,31 +69,6 @@ class Rechecks:
         self._workers = workers
         self._plan = plan
         self._timing = plan.config.timing
-
-    async def verify_older_store(self) -> None:
-        """Verify a store whose rows lack checksums, because new checksums would hide its damage.
-
-        Invariant: the rows get no checksums until a verification has passed. A restart therefore
-        finds the same damage again.
-        """
-        host = self._host
-        machine = host.engine.machine
-        if not isinstance(machine, StateMachine) or not machine.seq or machine.has_checksums:
-            return
-        machine.awaits_verification = True
-        while machine.awaits_verification:
-            if machine is not host.engine.machine or host.renewing:
-                return  # The store has been replaced, or is about to be.
-            try:
-                verified_copy = await host.copy_store()
-                verified_copy.close()
-                machine.awaits_verification = False
-            except StoreDamaged:
-                return  # The repair reports the damage.
-            except StorageError as error:
-                problem = f"cannot verify the store, so it gets no checksums yet: {error}"
-                self._plan.observer_group.log(problem, "warning")
-                await host.sleep(self._timing.snapshot_rest_ceiling_us)
 
     async def recheck_damage(self, snapshots: FileSnapshots) -> None:
         """Check files that nobody can replace. The pauses grow, in case the damage is real."""

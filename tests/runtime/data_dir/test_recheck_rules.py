@@ -13,6 +13,7 @@ from distinv import Limits, StorageError, StoreDamaged, calls
 from distinv.api.blocking import run_now
 from distinv.config import SECOND, Config, Timing
 from distinv.inventory.apply.machine import StateMachine
+from distinv.runtime.compat.unchecked_stores import verify_older_store
 from distinv.runtime.data_dir import kept_stores
 from distinv.runtime.data_dir.kept_stores import READS_MAX
 from distinv.runtime.recheck import Rechecks
@@ -44,6 +45,7 @@ class Host:
         self.during_job = nothing
         config = Config(timing=TIMING)
         plan = SimpleNamespace(data_dir=data_dir, config=config, observer_group=self)
+        self.plan = plan
         self.checks = Rechecks(self, self, plan)
 
     async def sleep(self, duration_us):
@@ -183,7 +185,7 @@ def test_older_store_gets_checksums_once_a_copy_has_been_verified(older):
     machine, copy, awaited = older.engine.machine, Mock(), []
     older.copy_store.side_effect = [StorageError("the disk is full"), copy]
     older.script = [lambda: awaited.append(machine.awaits_verification)]
-    run_now(older.checks.verify_older_store())
+    run_now(verify_older_store(older, older.plan))
     assert (awaited, machine.awaits_verification) == ([True], False)
     assert older.slept == [TIMING.snapshot_rest_ceiling_us]
     assert "the disk is full" in older.log.call_args.args[0]
@@ -192,7 +194,7 @@ def test_older_store_gets_checksums_once_a_copy_has_been_verified(older):
 
 def test_damaged_older_store_never_gets_checksums(older):
     older.copy_store.side_effect = StoreDamaged("a level is wrong")
-    run_now(older.checks.verify_older_store())
+    run_now(verify_older_store(older, older.plan))
     assert older.engine.machine.awaits_verification
 
 
@@ -200,14 +202,14 @@ def test_damaged_older_store_never_gets_checksums(older):
 def test_verification_ends_with_its_store(older, change):
     older.copy_store.side_effect = StorageError("the disk is full")
     older.script = [lambda: change(older)]
-    run_now(older.checks.verify_older_store())
+    run_now(verify_older_store(older, older.plan))
     assert older.copy_store.await_count == 1
 
 
 @pytest.mark.slow
 def test_empty_store_and_store_with_checksums_need_no_verification(log, host):
     for host.engine.machine in log.machine, Log(protocol=3).machine:
-        run_now(host.checks.verify_older_store())
+        run_now(verify_older_store(host, host.plan))
     host.copy_store.assert_not_awaited()
 
 
