@@ -7,7 +7,7 @@ from contextlib import ExitStack, contextmanager
 from unittest.mock import patch
 
 from benchmarks.shop.till_shop import BAG, DAY_S, Clock, Shop, lines_of
-from distinv.api.backend import backend_of
+from distinv.client.session import ClientSession
 from distinv.sync import InventoryClient, Till
 from distinv.testing.processes import ServerFailed
 
@@ -17,12 +17,12 @@ SYNCS = 10
 
 
 @contextmanager
-def counting(inventory: InventoryClient) -> Iterator[Callable[[], int]]:
-    """Yield a function that returns the number of commands and queries so far."""
-    backend = backend_of(inventory)
+def counting() -> Iterator[Callable[[], int]]:
+    """Yield a function that returns the number of this process's commands and queries so far."""
+    submit, query = ClientSession.submit, ClientSession.query
     with (
-        patch.object(backend, "send", wraps=backend.send) as commands,
-        patch.object(backend, "query", wraps=backend.query) as queries,
+        patch.object(ClientSession, "submit", autospec=True, side_effect=submit) as commands,
+        patch.object(ClientSession, "query", autospec=True, side_effect=query) as queries,
     ):
         yield lambda: commands.call_count + queries.call_count
 
@@ -40,7 +40,7 @@ async def online(shop: Shop, inventory: InventoryClient, receipts: int) -> float
         till.sell("first", lines_of(0))
         till.sync()
         earlier = await shop.booked()
-        with counting(inventory) as requests:
+        with counting() as requests:
             for number in range(receipts):
                 till.sell(number, lines_of(number))
                 till.sync()
@@ -58,7 +58,7 @@ async def after_outage(
     with ExitStack() as stack:
         till = stack.enter_context(open_till())
         till.sync()  # The till knew the inventory before the outage.
-        requests = stack.enter_context(counting(inventory))
+        requests = stack.enter_context(counting())
         for number in range(receipts):
             till.sell(number, lines_of(number))
         clock.behind_s = 0

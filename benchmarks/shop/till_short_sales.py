@@ -21,7 +21,7 @@ SAMPLES = 200
 
 def sample(inventory: InventoryClient, till: Till, label: str, sku: str) -> None:
     took_s = []
-    with counting(inventory) as requests:
+    with counting() as requests:
         for number in range(SAMPLES):
             began = perf_counter()
             till.sell(f"{label}/{number}", {sku: 1})
