@@ -238,7 +238,7 @@ def test_till_benchmark_reports_every_figure(
     run: Run, monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
 ) -> None:
     """The benchmark itself fails if a receipt is lost or doubled."""
-    monkeypatch.setattr(till, "RECEIPTS", 10)
+    monkeypatch.setattr(till, "RECEIPTS", 75)
     monkeypatch.setattr(till_requests, "OUTAGES_S", {"an hour": 3_600})
     found = run("till", "--servers", "1")
     data = found["till"]
@@ -246,6 +246,6 @@ def test_till_benchmark_reports_every_figure(
     assert len(data["requests"]) == 3
     assert min(data["requests"].values()) >= 1
     assert data["waiting_entries"].keys() == {"running", "restarted"}
-    assert [row["receipts"] for row in data["catch_up"]] == [10, 100]
+    assert [row["receipts"] for row in data["catch_up"]] == [75, 750]
     till.show(found)
     assert "blocking, catching up" in capfd.readouterr().out
