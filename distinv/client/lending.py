@@ -135,7 +135,7 @@ class Lender(selectors.DefaultSelector):
         self._is_in_demand = False
         """Whether the previous offer was used. If so, the loop naps during the next one."""
         self._has_socket = False
-        """Whether there was a socket to lend when the loop last tried to make an offer."""
+        """Whether there was a socket to lend when the loop last looked for one."""
         self._bell = native_lock()
         """The loop naps by acquiring this lock, so releasing it ends the nap."""
         self._next_caller: LockType | None = None
@@ -316,8 +316,13 @@ class Lender(selectors.DefaultSelector):
         asyncio calls this between two turns. The loop owns the session again when it returns.
         """
         driver = self._driver()
-        if not timeout or driver is None or not driver.session.is_idle:
+        if driver is None or not driver.session.is_idle:
             return self._poll(timeout)  # Invariant 1.
+        if not timeout:
+            # Calls in quick succession keep the loop from sleeping until one waits for an offer.
+            if not self._has_socket:
+                self._has_socket = _can_lend_socket(driver)
+            return self._poll(timeout)
         # A recall follows a wakeup of the loop, so the poll finds every recall that is reset here.
         self._bell.acquire(blocking=False)
         self._is_recalled = False
@@ -384,6 +389,15 @@ class Lender(selectors.DefaultSelector):
             was_rung = self._bell.acquire(timeout=nap_s)
             if not was_rung:
                 naps += 1
+
+
+def _can_lend_socket(driver: ClientDriver) -> bool:
+    lent = driver.lend_socket()
+    if lent is None:
+        return False
+    _, socket = lent
+    socket.take_back(is_damaged=False)
+    return True
 
 
 def _completion_of(session: ClientSession, call: int) -> Completion | None:

@@ -278,6 +278,27 @@ def test_waiting_caller_is_woken_by_the_next_offer(napping):
     assert (napping.results, napping.woken) == ([True], [True, False])
 
 
+@pytest.mark.parametrize("had_no_socket", [False, True])
+def test_caller_waits_for_a_loop_that_has_been_busy_since_it_connected(rig, had_no_socket):
+    if had_no_socket:
+        rig.has_socket = False
+        rig.sleep()
+        rig.has_socket = True
+    rig.sleep(timeout=0)
+    handed_back = rig.handed_back
+    rig.wait_for_offer()
+    rig.sleep(rig.finish_slow_call)
+    assert rig.results == [True]
+    assert handed_back == ["socket"]
+
+
+def test_caller_does_not_wait_for_a_busy_loop_without_a_socket(rig):
+    rig.has_socket = False
+    rig.sleep(timeout=0)
+    assert not rig.lender.is_offering()
+    assert rig.sleeps == []
+
+
 def test_recall_ends_a_nap(napping):
     napping.sleep(napping.lender.recall)
     assert napping.woken == [True]
