@@ -17,6 +17,7 @@ RELEASES = {
     6: "27a08aa8",
     7: "37ed959f",
     8: "9005c2fb",
+    9: "c2e1603c",
 }
 """The commit that released each protocol."""
 REPOSITORY = os.environ.get("DISTINV_REPOSITORY", Path(__file__).parents[2])
