@@ -21,17 +21,22 @@ UNUSED_COLUMN = "unused_column"
 UNUSED_TIME = "unused_time"
 """The kinds of doubt about a column whose checks continue after a confirmation."""
 UNUSED_NAMES = "unused_names"
-"""The kind of doubt about a column that seems to name the items."""
+"""The kind of doubt about a column that seems to name the items, or to tell their variants apart."""
+UNUSED_BARCODES = "unused_barcodes"
+"""The kind of doubt about a column of barcodes for items that are all new."""
+POSSIBLE_BARCODES = "possible_barcodes"
+"""The kind of doubt about barcodes that may be those of packs, or are for existing items."""
 ALREADY_IN_STOCK = "already_in_stock"
 """The kind of doubt about the lines of one file, of which a layout records nothing."""
 
+_ABOUT_ITEMS = (UNUSED_NAMES, UNUSED_BARCODES, POSSIBLE_BARCODES)
 _ACKNOWLEDGED = "acknowledged."
 _NEW = "new."
 
 
 def stays_checked(doubt: Question) -> bool:
     """Return whether confirming a preview only acknowledges the doubt."""
-    return doubt.kind in (UNUSED_COLUMN, UNUSED_TIME, UNUSED_NAMES, ALREADY_IN_STOCK)
+    return doubt.kind in (UNUSED_COLUMN, UNUSED_TIME, ALREADY_IN_STOCK, *_ABOUT_ITEMS)
 
 
 def subjects_of(doubt: Question) -> list[str]:
