@@ -52,10 +52,15 @@ class Figures:
             self.changed += 1
         elif moved_before and not moved_after:  # The level's rows have cancelled out.
             self.changed -= 1
-        item = self._names.items.get(sku) or self._units.new_scaled_items.get(sku)
-        unit = item.unit if item else self._units.of_new_items.get(sku, "each")
-        scale = item.scale if item else 0
+        unit, scale = self.unit_of(sku)
         self._totals[location, unit, scale] += summand
+
+    def unit_of(self, sku: str) -> tuple[str, int]:
+        """Return the unit and the scale of an item, which the import may yet have to create."""
+        item = self._names.items.get(sku) or self._units.new_scaled_items.get(sku)
+        if item is None:
+            return self._units.of_new_items.get(sku, "each"), 0
+        return item.unit, item.scale
 
     def add_booked(self, sent: Mapping[tuple[str, str], int], outcome: Accepted) -> None:
         """Record the changes that a command has `sent`, except those that counts contained."""

@@ -17,6 +17,7 @@ DAY_END = "day-end"
 DAY_FIRST = "dmy"
 MONTH_FIRST = "mdy"
 
+AS_OF_NOW = Message("book the lines as of now")
 _USE_LABELS = {
     USE: Message("book the lines at these times"),
     DAY_START: Message("book the lines at the start of their day"),
@@ -73,5 +74,5 @@ def answers_for(label: str, orders: list[str], *, has_clock: bool) -> tuple[Answ
                 effect = Message("{effect}, with the month before the day", effect=effect)
             value = f"{use},{order}" if order else use
             answers.append(answer(effect, times={label: value}))
-    answers.append(answer(Message("book the lines as of now"), times={label: IGNORE}))
+    answers.append(answer(AS_OF_NOW, times={label: IGNORE}))
     return tuple(answers)
