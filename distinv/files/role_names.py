@@ -8,6 +8,7 @@ _NAMES = {
     "sku": Message("SKU"),
     "on_hand": Message("stock"),
     "occurred_at": Message("time"),
+    "name_part": Message("addition to the name"),
     "pack_size": Message("pack size"),
     "reorder_point": Message("reorder point"),
     "returned_quantity": Message("returned quantity"),

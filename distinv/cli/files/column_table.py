@@ -19,6 +19,7 @@ ROLE_MEANINGS = {
     "occurred_at": "when it happened",
     "date": "day of the order",
     "name": "the item's name",
+    "name_part": "appended to the item's name",
     "scale": "decimal places of the item",
     "attributes": "item details as JSON",
     "discontinued": "yes if no longer stocked",

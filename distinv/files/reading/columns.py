@@ -19,7 +19,7 @@ if TYPE_CHECKING:  # Only suggested columns have a system.
     from distinv.files.suggesting.systems import System
 
 
-SEVERAL = ("status", "cancelled", "barcode")
+SEVERAL = ("status", "cancelled", "barcode", "name_part")
 """Columns that a file may have several of. All of them are read."""
 _MODIFIERS = {
     "changes": ("direction", "status", "pack_size", "subtract", "packs"),
@@ -47,7 +47,8 @@ class Wanted:
     def all(self) -> tuple[str, ...]:
         """All columns, including those that only modify another. See `corrections`."""
         modifiers = _MODIFIERS[self.subject] if self.amount else ()
-        return *self.needed, *self.allowed, *modifiers, "variant"
+        name_parts = ("name_part",) if "name" in self.allowed else ()
+        return *self.needed, *self.allowed, *modifiers, "variant", *name_parts
 
 
 @define

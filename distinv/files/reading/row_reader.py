@@ -23,7 +23,7 @@ from distinv.files.reading.corrections import MODIFIERS
 from distinv.files.role_names import role_name
 from distinv.layout import IGNORE, Layout, SkipRule
 
-_LISTS = ("tracked", "untracked", "variant")
+_LISTS = ("tracked", "untracked", "variant", "name_part")
 """The roles whose value is the list of all their cells."""
 _COMBINED = ("status", "cancelled", "lot", *_LISTS, *MODIFIERS)
 """The roles whose value is not simply their cell, even if they have only one column."""
@@ -73,7 +73,9 @@ class RowReader:
         self._tested = {label: position_of[label] for label in tested if label in position_of}
         position_of.pop("problem", None)  # A file of rejected lines has this column.
         self._ignored = [
-            position_of[label] for label in sorted(position_of) if layout.columns[label] == IGNORE
+            position_of[label]
+            for label in sorted(position_of)
+            if layout.columns[label] in (IGNORE, "name_part")
         ]
 
         self._simple: list[tuple[str, int]] = []

@@ -106,8 +106,8 @@ def _add_known(columns: Columns) -> None:
 def _open_roles(columns: Columns) -> list[str]:
     """Return the roles that a heading alone can still give to a column."""
     settled = {role for role in columns.cells if role not in SEVERAL}
-    # Only the user extends a SKU or adds packs, and lots are found later.
-    settled |= {"variant", "packs", "lot"}
+    # Only the user extends a SKU or a name, or adds packs. Lots are found later.
+    settled |= {"variant", "name_part", "packs", "lot"}
     if columns.wanted.subject == "changes":  # `evidence` asks about a status that matters.
         settled.add("status")
     if columns.by_location:

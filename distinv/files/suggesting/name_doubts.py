@@ -1,23 +1,26 @@
-"""Suggest a column for the names of items that an import would leave without one."""
+"""Suggest columns for the items that an import would leave without a name of their own."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from itertools import islice
 
-from distinv._util.messages import Message
-from distinv.files.doubts import UNUSED_NAMES, is_acknowledged
+from distinv._util.messages import Message, join_messages
+from distinv.files.checking.item_details import ItemDetails
+from distinv.files.doubts import UNUSED_NAMES
 from distinv.files.questions import answer
 from distinv.files.reading.cell_formats import is_blank
-from distinv.files.reading.columns import ignore, positions_of
+from distinv.files.reading.columns import ignore
 from distinv.files.reading.table import Table
+from distinv.files.suggesting.barcode_doubts import doubt_barcodes
 from distinv.files.suggesting.headings import KNOWN, matches
+from distinv.files.suggesting.ignored_cells import columns_of, ignored_columns, is_settled, text_at
 from distinv.files.suggesting.missing_columns import DATE
 from distinv.files.suggesting.topics import names_lot, subject_of, topic_of
+from distinv.files.suggesting.variants import find_variants, is_variant_heading
 from distinv.files.words import flag_of, words_for
-from distinv.layout import IGNORE
-from distinv.model import Question
+from distinv.model import Answer, Question
 
 _SAMPLED_ROWS = 500
 _NAME_CHARS_MAX = 150
@@ -28,20 +31,55 @@ _CODE_OR_ADDRESS = re.compile(r"(?=.*[\d_@/.])[!-~]+")
 _ITEM_WORDS = words_for("heading_product", "heading_name", "heading_description")
 
 
+def doubt_details(table: Table, details: ItemDetails, *, may_leave_unnamed: bool) -> None:
+    """Add the doubts about ignored columns that seem to hold names, variants or barcodes."""
+    if table.is_export or table.is_listed or table.has_handwritten_layout:
+        return
+    doubt_barcodes(table, are_items_new=details.are_items_new)
+    if table.heading_for("name"):
+        _doubt_shared_names(table, details.names_by_line)
+    elif may_leave_unnamed:
+        _doubt_missing_names(table)
+
+
 def doubt_names(table: Table) -> None:
     """Add a doubt if no names are read, although an ignored column seems to hold them."""
     if table.is_export or table.is_listed or table.has_handwritten_layout:
         return
-    if table.heading_for("name"):
+    if not table.heading_for("name"):
+        _doubt_missing_names(table)
+
+
+def _doubt_shared_names(table: Table, names: Mapping[int, str]) -> None:
+    variants = find_variants(table, names)
+    if variants is None:
         return
+    labels = variants.labels
+    text = Message(
+        "several items share a name, such as {name!r:.60}. With {labels}, they get names such as "
+        "{example!r:.100}",
+        name=variants.shared_name,
+        labels=_listed(labels),
+        example=variants.full_name,
+    )
+    if table.kind == "set":
+        text = Message("{cause}. Only a list of items renames existing items", cause=text)
+    add = Message("add {labels} to the name", labels=_listed(labels))
+    answers = [
+        answer(add, columns=dict.fromkeys(labels, "name_part")),
+        answer(Message("add nothing to the name"), columns=dict.fromkeys(labels, "")),
+    ]
+    _add_doubt(table, labels[0], text, answers)
+
+
+def _doubt_missing_names(table: Table) -> None:
     samples = _ignored_cells(table)
     scores = {label: _likeness(label, cells) for label, cells in samples.items()}
     likely = [label for label in scores if scores[label] >= _LIKENESS_MIN]
     if not likely:
         return
-    label = max(likely, key=lambda label: scores[label])
-    layout = table.used_layout(None)
-    if layout.is_decision(f"columns.{label}") or is_acknowledged(label, layout):
+    label = max(likely, key=lambda label: (not is_variant_heading(label), scores[label]))
+    if is_settled(label, table):
         return
     text = Message(
         "column {label!r:.60} seems to hold names, such as {example!r:.60}. Without it, the items "
@@ -50,29 +88,55 @@ def doubt_names(table: Table) -> None:
         label=label,
         example=next(filter(_may_be_name, samples[label])),
     )
+    answers = _ways_to_read(label, table) if "name" in table.wanted.all else []
+    _add_doubt(table, label, text, [*answers, ignore(label)])
+
+
+def _ways_to_read(label: str, table: Table) -> list[Answer]:
+    """Return the answers that take the names from a column. One with variants comes first."""
+    alone = Message("read it as the name")
+    variants = find_variants(table, _names_under(label, table))
+    if variants is None:
+        return [answer(alone, columns={label: "name"})]
+    extended = Message("read it as the name, and add {labels}", labels=_listed(variants.labels))
+    return [
+        answer(extended, columns={label: "name"} | dict.fromkeys(variants.labels, "name_part")),
+        answer(alone, columns={label: "name"} | dict.fromkeys(variants.labels, "")),
+    ]
+
+
+def _names_under(label: str, table: Table) -> dict[int, str]:
+    """Return the text of an ignored column in the first line of each item."""
+    name_position = ignored_columns(table)[label]
+    sku_positions = columns_of(table, "sku").values()
+    names = {}
+    seen = set()
+    for row in table.cell_rows():
+        sku = tuple([text_at(row, position) for position in sku_positions])
+        name = text_at(row, name_position)
+        if name and any(sku) and sku not in seen:
+            seen.add(sku)
+            names[row.line] = name
+    return names
+
+
+def _listed(labels: Sequence[str]) -> str:
+    return join_messages(Message(" and "), [f"{label!r:.60}" for label in labels])
+
+
+def _add_doubt(table: Table, label: str, text: str, answers: Sequence[Answer]) -> None:
     if table.kind == "items":  # The same file has the same id, under which other rows are rejected.
         text = Message(
             "{cause}. A program that repeats this file needs a new import id", cause=text
         )
-    answers = [ignore(label)]
-    if "name" in table.wanted.all:
-        answers.insert(0, answer(Message("read it as the name"), columns={label: "name"}))
     table.doubts.append(Question(UNUSED_NAMES, label, text, tuple(answers)))
 
 
 def _ignored_cells(table: Table) -> dict[str, list[str]]:
     """Return the first cells of each ignored column that has no other doubt."""
-    doubted = {doubt.subject for doubt in table.doubts}
-    positions = positions_of(table.layout.columns, table.labels(table.headings))
-    ignored = [label for label in positions if table.layout.columns[label] == IGNORE]
-    samples: dict[str, list[str]] = {label: [] for label in ignored if label not in doubted}
-    if not samples:
-        return samples
-    for row in islice(table.cell_rows(), _SAMPLED_ROWS):
-        for label, cells in samples.items():
-            cell = row.cells[positions[label]] if positions[label] < len(row.cells) else ""
-            cells.append(cell.strip() if isinstance(cell, str) else "")
-    return samples
+    positions = ignored_columns(table)
+    rows = list(islice(table.cell_rows(), _SAMPLED_ROWS)) if positions else []
+    return {label: [text_at(row, positions[label]) for row in rows] for label in positions}
 
 
 def _likeness(label: str, cells: Sequence[str]) -> float:
