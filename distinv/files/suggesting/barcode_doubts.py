@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection
 
 from distinv._util.messages import Message
@@ -11,14 +12,16 @@ from distinv.files.doubts import POSSIBLE_BARCODES, UNUSED_BARCODES
 from distinv.files.questions import answer
 from distinv.files.reading.columns import ignore
 from distinv.files.reading.table import Table
-from distinv.files.suggesting.ignored_cells import columns_of, ignored_columns, is_settled, text_at
+from distinv.files.suggesting.ignored_cells import columns_of, is_settled, text_at
 from distinv.files.suggesting.topics import mentions
 from distinv.inventory.protocol.gtins import gtin_of
+from distinv.layout import IGNORE
 from distinv.model import Question
 
 _SAMPLED_CELLS = 500
 _CELL_CHARS = 200
 """Number of characters of a cell that are examined."""
+_LONG_NUMBER = re.compile(r"[0-9][0-9 -]{6}[0-9]")
 _GTIN_LENGTHS = (8, 11, 12, 13, 14)
 """With 11 digits, a UPC has lost its leading zero."""
 _CONCLUSIVE_CODES = 4
@@ -60,7 +63,10 @@ def _caveat(label: str, table: Table, *, are_items_new: bool) -> str:
 
 def _samples(table: Table) -> dict[str, dict[tuple[str, ...], str]]:
     """Return the first filled cells of each ignored column by SKU, however far down they are."""
-    pending = ignored_columns(table)
+    pending = columns_of(table, IGNORE)
+    for position in table.columns.unused:
+        if not table.headings[position].strip():  # A layout does not list such a column.
+            pending[table.columns.label(position)] = position
     samples: dict[str, dict[tuple[str, ...], str]] = {label: {} for label in pending}
     if not pending:
         return samples
@@ -80,13 +86,13 @@ def _samples(table: Table) -> dict[str, dict[tuple[str, ...], str]]:
 
 def _example_in(cells: Collection[str]) -> str:
     """Return a valid barcode if these cells of different items are barcodes, or else ""."""
-    if all(len(cell) < min(_GTIN_LENGTHS) for cell in cells):
+    if not any(map(_LONG_NUMBER.search, cells)):
         return ""
-    codes = [code for cell in cells if any(map(str.isdigit, cell)) for code in _codes_in(cell)]
+    codes = [code for cell in cells for code in _codes_in(cell)]
     valid = [code for code in codes if len(code) in _GTIN_LENGTHS and gtin_of(code)]
-    if 2 * len(valid) <= len(codes):
-        return ""
     distinct = len(set(valid))
+    if 2 * distinct <= len(set(codes)):  # A repeated placeholder counts only once.
+        return ""
     if distinct < _CONCLUSIVE_CODES and distinct < len(valid):
         return ""  # A date or a supplier's number is the same for many items.
     if distinct == 1 and len(valid[0]) < 12:

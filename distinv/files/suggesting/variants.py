@@ -10,9 +10,10 @@ from typing import NamedTuple
 from distinv.files.reading.name_parts import full_name, part_in
 from distinv.files.reading.table import Table
 from distinv.files.suggesting.headings import KNOWN, matches
-from distinv.files.suggesting.ignored_cells import ignored_columns, is_settled, text_at
+from distinv.files.suggesting.ignored_cells import columns_of, ignored_columns, is_settled, text_at
 from distinv.files.suggesting.topics import is_lot_detail, mentions, names_lot, subject_of, topic_of
 from distinv.files.words import flag_of, words_for, words_in
+from distinv.layout import IGNORE
 
 _PART_CHARS_MAX = 40
 _SHARE_MIN = 0.1
@@ -40,11 +41,11 @@ def find_variants(table: Table, names: Mapping[int, str]) -> Variants | None:
     shared = {line: name for line, name in names.items() if counts[name] > 1}
     if not shared:
         return None
-    ignored = ignored_columns(table)
+    ignored = columns_of(table, IGNORE)
     known = [label for label in ignored if is_variant_heading(label)]
     unknown = []
     if len(shared) >= _SHARE_MIN * len(names) and not table.layout.grouped:
-        unknown = [label for label in ignored if _may_head_variants(label)]
+        unknown = [label for label in ignored_columns(table) if _may_head_variants(label)]
     if not known and not unknown:
         return None
     items = _read(table, shared, {label: ignored[label] for label in (*known, *unknown)})
@@ -66,7 +67,7 @@ def is_variant_heading(label: str) -> bool:
 
 def _may_head_variants(label: str) -> bool:
     """Return whether nothing in a heading says that its column is about something else."""
-    if words_for("heading_description").matches(label):
+    if words_for("heading_description", "heading_property").matches(label):
         return True
     if mentions(label, "heading_variant"):
         return topic_of(label) in ("", "other") and not mentions(label, "topic_identifier")
