@@ -42,14 +42,6 @@ def doubt_details(table: Table, details: ItemDetails, *, may_leave_unnamed: bool
         _doubt_missing_names(table)
 
 
-def doubt_names(table: Table) -> None:
-    """Add a doubt if no names are read, although an ignored column seems to hold them."""
-    if table.is_export or table.is_listed or table.has_handwritten_layout:
-        return
-    if not table.heading_for("name"):
-        _doubt_missing_names(table)
-
-
 def _doubt_shared_names(table: Table, names: Mapping[int, str]) -> None:
     variants = find_variants(table, names)
     if variants is None:
