@@ -171,8 +171,9 @@ class Clerk:
     def submit(self, name, **typed):
         """Submit the first form with this id, action or path."""
         for form in forms_in(self.tab.html):
-            if name in (form.id, form.fields.get("action"), form.address.partition("?")[0]):
-                self._shop.wait_for(form.submit, self.tab, **typed)
+            called = form.called(name)
+            if called or name == form.address.partition("?")[0]:
+                self._shop.wait_for((called or form).submit, self.tab, **typed)
                 return
         raise AssertionError(f"no form {name!r} in: {self.tab.text}")
 

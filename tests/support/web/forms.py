@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from html.parser import HTMLParser
 from urllib.parse import urlencode
 
@@ -29,6 +29,14 @@ class Form:
     """The names of the fields for a time."""
     choices: list[str] = field(default_factory=list)
     """The values of all buttons, including radio buttons."""
+    actions: list[str] = field(default_factory=list)
+    """The values of the buttons that set the field `action`."""
+
+    def called(self, name):
+        """Return the form if it has this id or action, with the action's button pressed."""
+        if name in self.actions:
+            return replace(self, fields=self.fields | {"action": name})
+        return self if name in (self.id, self.fields.get("action")) else None
 
     async def submit(self, browser, file=None, **changes):
         fields = self.fields | changes
@@ -65,6 +73,10 @@ class _FormReader(HTMLParser):
             form.fields[self._select] = value
         elif tag == "button" or kind == "radio":
             form.choices.append(value)
+            if "checked" in given:
+                form.fields[given["name"]] = value
+            elif given.get("name") == "action":
+                form.actions.append(value)
         elif kind == "checkbox":
             if "checked" in given and "name" in given:
                 form.fields[given["name"]] = given.get("value", "on")

@@ -45,13 +45,13 @@ class Tab:
 
     def form(self, name):
         """Return the form with this id or action."""
-        return next(f for f in forms_in(self.html) if name in (f.id, f.fields.get("action")))
+        return next(filter(None, [form.called(name) for form in forms_in(self.html)]))
 
     def button(self, button, **fields):
         """Return a function that submits the form with this button, as often as it is called."""
         (form,) = [each for each in self.html.split("<form")[1:] if f">{button}</button>" in each]
         form = form.partition("</form>")[0]
-        sent = dict(re.findall(r'type="hidden" name="(.*?)" value="(.*?)"', form))
+        sent = forms_in(f"<form{form}")[0].fields
         sent |= re.findall(f'name="(\\w+)" value="(\\w+)">{button}<', form)
         path = html.unescape(re.search('action="(.*?)"', form)[1])
         return lambda: self.post(path, **sent | fields)

@@ -118,9 +118,8 @@ def upload_a_delivery_note(clerk):
     clerk.look("11-upload")
     clerk.click("Show the preview")
     enter_time(clerk, "#upload-header", day(4))
-    for name in "Book the file", "Read with these columns":
-        expect(clerk.page.get_by_role("button", name=name)).to_be_disabled()
-    clerk.click("Use these details")
+    clerk.click("Book the file")
+    expect(clerk.page.locator("#changed")).to_be_visible()
     clerk.look("12-preview")
     clerk.book("Book the file")
 

@@ -209,7 +209,7 @@ async def test_delivery_that_is_dated_before_a_count_is_not_added_again(shop, pa
 async def test_saved_location_wins_over_the_chosen_one(shop):
     browser = Tab(shop.app)
     await upload(browser, "", "Artikel,Menge\nMUG,1\n")
-    await browser.press("Read with these columns", location="leeds")
+    await browser.press("Update the preview", location="leeds")
     await browser.press("Book the file")
     assert "at leeds, not at york" in await upload(browser, "york", "Artikel,Menge\nMUG,2\n")
     await browser.press("Book the file")

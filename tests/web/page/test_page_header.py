@@ -217,7 +217,7 @@ async def test_upload_asks_only_if_the_file_has_no_location(client, tab):
     await tab.open("/ui/files")
     upload = tab.form("upload")
     assert "Book the file" not in await upload.submit(tab, "sku,quantity\nMUG,2\n", kind="receive")
-    await tab.form("location").submit(tab, location="york")
+    await tab.form("preview").submit(tab, location="york")
     await tab.form("book").submit(tab)
     await upload.submit(tab, "sku,quantity,location\nMUG,3,leeds\n", kind="receive")
     await tab.form("book").submit(tab)
@@ -345,7 +345,7 @@ async def test_blank_location_cell_takes_the_header_or_asks(
     if not workplace:
         assert "Some lines name no location" in tab.html
         assert 'value="book"' not in tab.html
-        await tab.form("location").submit(tab, location="york")
+        await tab.form("preview").submit(tab, location="york")
     await tab.form("book").submit(tab)
     assert await mugs(client) == stock
 
@@ -364,9 +364,9 @@ async def test_time_and_reference_of_an_upload_can_be_changed_in_the_preview(cli
     await client.purchase({"MUG": 2}, location="york", occurred_at=tab.ago(3))
     await preview(tab, "sku,on_hand\nMUG,20\n", "set", arrived_at=tab.typed(1), reference="old")
     outdated = tab.form("book")
-    assert "in the past" in await tab.form("header").submit(tab, arrived_at="soon")
-    await tab.form("header").submit(tab, arrived_at=tab.typed(5))
-    await tab.form("header").submit(tab, reference="new")
+    assert "in the past" in await tab.form("preview").submit(tab, arrived_at="soon")
+    await tab.form("preview").submit(tab, arrived_at=tab.typed(5))
+    await tab.form("preview").submit(tab, reference="new")
     await outdated.submit(tab)
     assert await mugs(client) == [1, 50, 48]
     await tab.form("book").submit(tab)

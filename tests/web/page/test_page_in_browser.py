@@ -362,7 +362,7 @@ def test_foreign_file_with_lots_and_branches_is_confirmed_once_in_german(shop, p
     roles = {"Tuote": "sku", "Erä": "lot", "Toimipiste": "location", "Jäljellä": "on_hand"}
     for heading, role in roles.items():
         page.get_by_label(heading, exact=True).select_option(role)
-    page.locator("#columns button").click()
+    page.locator("#update").click()
     expect(page.locator("#decision")).to_contain_text("Oulu9")
     expect(page.locator("#rejected")).to_contain_text("Die Menge 'paljon' ist keine Zahl")
     expect(page.locator("#reading")).to_contain_text("wurden addiert")
@@ -379,8 +379,13 @@ def test_foreign_file_with_lots_and_branches_is_confirmed_once_in_german(shop, p
     upload("TEE;L2;Oulu;1;\nTEE;L4;Oulu;6;\n")
     expect(page.locator("#decision")).to_contain_text("Oulu7")
     expect(page.get_by_text("gespeicherte Layout")).to_be_visible()
-    page.get_by_label("Erä", exact=True).select_option("ignore")
-    expect(page.get_by_role("button", name="Datei buchen")).to_be_disabled()
+    lot = page.get_by_label("Erä", exact=True)
+    expect(lot).to_be_hidden()
+    page.locator("#recognized summary").click()
+    lot.select_option("ignore")
+    page.get_by_role("button", name="Datei buchen").click()
+    expect(page.locator("#changed")).to_be_visible()
+    assert shop.client.level("TEE", location="Oulu").on_hand == 9
 
 
 def test_upload_shows_the_tick_of_its_kind_and_a_change_needs_a_new_preview(shop, page):
@@ -405,8 +410,8 @@ def test_upload_shows_the_tick_of_its_kind_and_a_change_needs_a_new_preview(shop
     page.locator("#upload button").click()
     expect(page.locator("#lacks-stock")).to_be_visible()
     happened.check()
-    expect(page.locator("#decision [value=book] ~ button")).to_be_disabled()
-    page.locator("#upload-header button").click()
+    expect(page.locator("#update")).not_to_have_class("plain")
+    page.locator("#update").click()
     expect(page.locator("#new-shortfalls")).to_contain_text("TEE")
     screenshot("new-shortfalls")
     page.get_by_role("button", name="Datei buchen").click()
@@ -427,8 +432,10 @@ def test_other_answer_to_a_doubt_needs_a_new_preview(shop, page):
         page.screenshot(path=f"{folder}/doubt.png", full_page=True)
     answers.first.check()
     book = page.get_by_role("button", name="Datei buchen")
-    expect(book).to_be_disabled()
-    page.locator("#questions button").click()
+    book.click()
+    expect(page.locator("#changed")).to_be_visible()
+    page.locator("[name=reference]").press("Enter")
+    expect(page.locator("#changed")).to_be_hidden()
     book.click()
     expect(page.locator("#booked")).to_be_visible()
     assert shop.client.level("TEE").on_hand == 4

@@ -3,7 +3,7 @@
 
 document.addEventListener("submit", (event) => {
   const notice = byId("working");
-  event.target.closest("section")?.append(notice);
+  (byId("preview-actions") ?? event.target.closest("section"))?.append(notice);
   notice.hidden = false;
 });
 addEventListener("pageshow", () => (byId("working").hidden = true));
@@ -18,21 +18,9 @@ function showTicksOfKind() {
 byId("upload")?.addEventListener("change", showTicksOfKind);
 addEventListener("pageshow", showTicksOfKind);
 
-// The preview no longer shows what the visitor has chosen, so it must not be booked.
-function requireNewPreview({ currentTarget: section }) {
-  const outdated = "#decision [value=book] ~ button, #questions button";
-  for (const button of document.querySelectorAll(outdated)) button.disabled = true;
-  // Submitting the other form would drop this form's changes.
-  for (const control of document.querySelectorAll(":is(#columns, #upload-header) :is(input, select, button)")) {
-    control.disabled = !section.contains(control);
+// After a change, the next step is a new preview. The server enforces that, so this is only a hint.
+byId("preview")?.addEventListener("input", () => {
+  for (const button of byId("preview-actions").querySelectorAll("button")) {
+    button.classList.toggle("plain", button.id !== "update");
   }
-  section.querySelector("button").classList.remove("plain");
-}
-byId("columns")?.addEventListener("change", requireNewPreview);
-byId("upload-header")?.addEventListener("input", requireNewPreview);
-byId("questions")?.addEventListener("change", () => {
-  // Only doubts have a preselected answer, which booking would confirm instead of the chosen one.
-  if (!byId("questions").querySelector("[checked]:not(:checked)")) return;
-  for (const button of document.querySelectorAll("#decision [value=book] ~ button")) button.disabled = true;
-  byId("questions").querySelector("button").classList.remove("plain");
 });
