@@ -170,7 +170,8 @@ def _completed(table: Table, rows: Iterator[Row]) -> Iterator[Row]:
         elif table.kind == "set":
             _mark_as_count(row)
         yield row
-    if undated_line and table.kind != "orders":  # An order has the time of its first line.
+    shares_times = table.kind == "orders" and not table.options.unnumbered_sales
+    if undated_line and not shares_times:
         note = Message(
             "lines without a time are booked as of now (see line {line})", line=undated_line
         )
