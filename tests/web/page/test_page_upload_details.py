@@ -1,0 +1,69 @@
+"""The names and barcodes that the page reads from a list without being asked."""
+
+from __future__ import annotations
+
+import pytest
+from support.web.asgi_shop import running_page
+from support.web.tab import Tab
+
+from distinv.testing import MemoryCluster, jumping_clock
+
+pytestmark = [pytest.mark.anyio, pytest.mark.slow]
+
+EAN = "4012345678901"
+HEADINGS = "SKU,Name,Size,Colour,Scan,Stock\n"
+LIST = f"{HEADINGS}A,Cap,S,Red,{EAN},1\nB,Cap,S,Blue,036000291452,2\nC,Cap,M,Red,,3\n"
+
+
+@pytest.fixture
+def anyio_backend():
+    return jumping_clock("asyncio")
+
+
+@pytest.fixture
+async def client(no_saved_layouts):
+    async with MemoryCluster(1) as cluster, cluster.client() as client:
+        yield client
+
+
+@pytest.fixture
+async def tab(client):
+    async with running_page(client) as (app, _):
+        yield Tab(app)
+
+
+async def book(tab, text, kind="set"):
+    await tab.upload(text, kind)
+    await tab.form("book").submit(tab)
+
+
+async def details(client, sku):
+    item = await client.get_item(sku)
+    return item.name, item.barcodes
+
+
+@pytest.mark.parametrize("kind", ["set", "items"])
+@pytest.mark.parametrize("heading", ["Name", "Product"])
+async def test_defaults_give_variants_their_names_and_barcodes(tab, client, kind, heading):
+    await book(tab, LIST.replace("Name", heading), kind)
+    assert await details(client, "A") == ("Cap - S / Red", (EAN,))
+    await book(tab, HEADINGS.replace("Name", heading) + "D,Cap,L,Red,96385074,4\n", kind)
+    assert await details(client, "D") == ("Cap - L / Red", ("96385074",))
+
+
+async def test_existing_item_keeps_its_barcodes(tab, client):
+    await client.put_item("A", barcodes=["own"])
+    await book(tab, LIST, "items")
+    assert await details(client, "A") == ("Cap - S / Red", ("own",))
+
+
+async def test_barcodes_that_would_reject_a_line_are_withdrawn_alone(tab, client):
+    await book(tab, LIST.replace("Red,,", "Red,4.01235E+12,"), "items")
+    assert await details(client, "C") == ("Cap - M / Red", ())
+
+
+async def test_declining_name_parts_keeps_the_barcodes(tab, client):
+    await tab.upload(LIST)
+    await tab.form("book").submit(tab, **tab.choice("nothing to the name"))
+    await tab.form("book").submit(tab)
+    assert await details(client, "A") == ("Cap", (EAN,))
