@@ -8,17 +8,18 @@ whose first ledger entry is later than the order's sale.
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
+from functools import partial
 
 from msgspec.structs import replace
 
 from distinv._util.messages import Message
-from distinv.api import query_builders
+from distinv.api import paging, query_builders
 from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
 from distinv.files.checking.names import Names
 from distinv.files.orders.first_pass import OrderPass
 from distinv.files.orders.ledger import BookedOrders
-from distinv.files.orders.order import ORDERED, FileOrder, earliest_time
+from distinv.files.orders.order import ORDERED, FileOrder
 from distinv.files.questions import answer
 from distinv.files.reading.import_rows import ImportRow
 from distinv.model import Question
@@ -93,27 +94,17 @@ class UnlistedItems:
         return tuple(sorted({row.sku for row in self._left_out.get(reference, ())}))
 
     def ordered_rows(self, reference: str) -> list[ImportRow]:
-        """Return the ordered lines that were left out. Only they may state the order's time."""
+        """Return the ordered lines that were left out."""
         judge = self._first_pass.statuses.judge
         return [row for row in self._left_out.get(reference, ()) if judge(row).role in ORDERED]
 
-    def complete(self, order: FileOrder) -> None:
-        """Keep what the lines that were left out say about their order as a whole."""
-        left_out = self.ordered_rows(order.reference)
-        if not left_out:
+    def keep_if_emptied(self, order: FileOrder) -> None:
+        """Add a row of 0 units if a booked order has lost its listed items, so a plan notices."""
+        if order.rows or not self._ledger.has(order.reference):
             return
-        if not order.rows and self._ledger.has(order.reference):
-            # A row of 0 units lets the plan notice that the order has lost its listed items.
+        if left_out := self.ordered_rows(order.reference):
             order.add("sold", replace(left_out[0], quantity=0))
             self._first_pass.tally.ignored.pop(left_out[0].line, None)
-        time_us = earliest_time([*left_out, *order.of(*ORDERED)])
-        if time_us == earliest_time(order.of(*ORDERED)):
-            return
-        for role in ORDERED:
-            for index, row in enumerate(order.of(role)):
-                if row.about.occurred is None:
-                    about = replace(row.about, occurred=time_us)
-                    order.rows[role][index] = replace(row, about=about)
 
     def note_rejected(self, sku: str) -> None:
         """Remember the SKU of a rejected line, if an answer could leave it out."""
@@ -141,10 +132,11 @@ class UnlistedItems:
 
 async def _first_entry(backend: Backend, sku: str) -> tuple[int, int]:
     """Return the time and seq of an item's first ledger entry, or a later time than any."""
-    page = await backend.query_page(
-        lambda cursor: query_builders.ledger(sku=sku, after=cursor, limit=1), None
-    )
-    return min([(time_us_of(entry.at), entry.seq) for entry in page], default=(1 << 63, 0))
+    listing = partial(query_builders.ledger, sku=sku, limit=1)
+    async for page in paging.pages(backend, lambda after, limit: listing(after=after)):
+        for entry in page:
+            return time_us_of(entry.at), entry.seq
+    return 1 << 63, 0
 
 
 def _listed(skus: Collection[str]) -> str:

@@ -1,0 +1,48 @@
+"""Recognize an order that was booked under another answer about the file's dates."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from functools import cached_property
+from itertools import product
+
+from distinv.config import SECOND
+from distinv.files.orders.order import FileOrder
+from distinv.files.reading.table import Table
+from distinv.files.timing.columns import time_columns
+from distinv.files.timing.dating import choices_for
+from distinv.files.timing.lines import LineTimes, WrittenTimes
+
+
+class OtherReadings:
+    """The times in all columns that the option `times` names. They are read on first use."""
+
+    def __init__(self, table: Table) -> None:
+        self._table = table
+
+    @cached_property
+    def _readings(self) -> list[LineTimes]:
+        if not self._table.times:
+            return []
+        columns = time_columns(self._table)
+        choices = choices_for(self._table, columns)
+        readings = []
+        for column in columns:
+            if column.label not in choices:
+                continue
+            written = WrittenTimes(column.cells())
+            orders = written.spelling().orders
+            chosen = choices[column.label].order
+            for order in [chosen] if chosen in orders else orders:
+                readings.append(LineTimes(written, order))
+        return readings
+
+    def give_any(self, order: FileOrder, times_us: Iterable[int]) -> bool:
+        """Return whether some answer would give a line of the order one of these times."""
+        lines = [*order.lines, *order.dating_lines]
+        periods = {reading.of(line) for reading, line in product(self._readings, lines)}
+        for period, time_us in product(filter(None, periods), times_us):
+            # A period has no fractions of a second, and a day can be read as its last instant.
+            if 0 <= time_us - period.start_us < SECOND or time_us == period.end_us - 1:
+                return True
+        return False

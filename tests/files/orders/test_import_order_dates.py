@@ -1,0 +1,51 @@
+"""The line that dates an order, and orders that were booked under another answer about dates."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from datetime import timedelta
+from pathlib import Path
+
+import pytest
+from support.files.order_imports import WEEKS_US, OrderImportStore, counts
+
+from distinv.model import datetime_of
+
+
+@pytest.fixture
+def shop(tmp_path: Path) -> Iterator[OrderImportStore]:
+    with OrderImportStore(tmp_path) as store:
+        store.now.now_us += WEEKS_US
+        yield store
+
+
+def ago(shop: OrderImportStore, days: int) -> str:
+    return str(datetime_of(shop.now.now_us).date() - timedelta(days=days))
+
+
+@pytest.mark.parametrize(
+    "rows",
+    [
+        "1,,1,paid,{day} 1,A,2,paid,",
+        "1,B,1,cancelled,{day} 1,A,2,paid,",
+        "1,A,2,paid, 1,Shipping,1,paid,{day}",
+    ],
+)
+def test_line_that_sells_nothing_dates_its_order(shop, rows):
+    shop.set_on_hand("A", 100, reason="count", force=True)
+    file = "Order,SKU,Qty,Line status,Date", rows.format(day=ago(shop, 3))
+    assert counts(shop.load(*file, times={"Date": "day-end"})) == (1, 0, 1)
+    assert counts(shop.load(*file, times={"Date": "day-end"})) == (0, 1, 1)
+    assert shop.sold() == [0, 0, 0]
+
+
+@pytest.mark.parametrize(
+    "times", [{"Paid on": "day-start"}, {"Paid on": "ignore", "Ship date": "day-end"}]
+)
+def test_order_is_recognized_under_another_answer_about_dates(shop, times):
+    headings = "Order,SKU,Qty,Paid on,Ship date"
+    row = f"1,A,2,{ago(shop, 6)},{ago(shop, 5)}"
+    shop.load(headings, row, times={"Paid on": "day-end"})
+    assert counts(shop.load(headings, row, times=times)) == (0, 1, 0)
+    report = shop.load(headings, f"1,A,2,{ago(shop, 4)},{ago(shop, 3)}", times=times)
+    assert "another time" in report.questions[0].text
