@@ -33,7 +33,7 @@ _NEVER_ON_THE_PAGE = re.compile(
         [
             # The importer's keys, and its notes in the ledger.
             r"undo (import )?|(;\\? )?import |count |order (changed|cancelled)| \(dated ",
-            "counted since",
+            r"counted since|file | \(unlisted items: ",
             r"(?s:\s*(CREATE|FROM) .*)|field limit|import sys;.*|; from | import main.*",  # Code.
             r"column | \((negative|subheading)\)",  # The syntax of layouts.
             r" - at `\$\.",  # The syntax of msgspec's errors.
