@@ -1,0 +1,35 @@
+"""Unnumbered sales and unlisted items in a partitioned inventory."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+from partitioned_shop import A, B, stocked
+
+pytestmark = [
+    pytest.mark.anyio,
+    pytest.mark.slow,
+    pytest.mark.parametrize("anyio_backend", ["asyncio"]),
+]
+
+
+async def test_partitions_book_unnumbered_sales_once(tmp_path: Path) -> None:
+    path = tmp_path / "sales.csv"
+    path.write_text(f"sku,quantity\n{A},1\n{B},1\n")
+    async with stocked() as (shop, _):
+        first = await shop.import_file(path, kind="orders", unnumbered_sales=True)
+        second = await shop.import_file(path, kind="orders", unnumbered_sales=True)
+    assert (first.applied, second.replayed) == (2, 2)
+
+
+async def test_order_across_partitions_stays_without_its_unlisted_item(tmp_path: Path) -> None:
+    path = tmp_path / "orders.csv"
+    path.write_text(f"reference,sku,quantity\n1,{A},1\n1,{B},1\n1,BAG,1\n")
+    async with stocked() as (shop, _):
+        first = await shop.import_file(path, kind="orders", unlisted_items=["BAG"])
+        await shop.put_item("BAG")
+        await shop.receive({"BAG": 5})
+        for layout in first.layout, None:
+            report = await shop.import_file(path, kind="orders", layout=layout)
+            assert (report.replayed, report.without_effect, report.errors) == (2, 1, ())
