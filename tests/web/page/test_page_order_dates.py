@@ -1,0 +1,259 @@
+"""The quick start with common order exports, and the page's one question about their dates."""
+
+from __future__ import annotations
+
+import csv
+import io
+import re
+from datetime import UTC, datetime, timedelta
+from typing import NamedTuple
+
+import pytest
+from support.web.asgi_shop import running_page
+from support.web.tab import Tab
+
+from distinv.testing import MemoryCluster, jumping_clock
+from distinv.web.page import upload_steps
+
+pytestmark = [pytest.mark.anyio, pytest.mark.slow]
+
+QUESTION = "When did these goods leave?"
+BOOK = "Book the file"
+ISO = "%Y-%m-%d %H:%M:%S %z"
+ORDERS = 20
+
+
+class Export(NamedTuple):
+    """The headings, and the lines of an order for two mugs and a cup."""
+
+    headings: str
+    order: str
+    date_format: str = ISO
+    answer: str = ""
+    """The answer to give, if the page must ask."""
+    newest_days_ago: int = 3
+
+
+SHOPIFY = (
+    "Name,Financial Status,Paid at,Fulfillment Status,Fulfilled at,Created at,Lineitem quantity,"
+    "Lineitem name,Lineitem sku,Cancelled at"
+)
+SHOPIFY_ORDER = "#{n},paid,{sold},fulfilled,{sent},{sold},2,Mug,MUG,\n#{n},,,,,{sold},1,Cup,CUP,"
+EXPORTS = {
+    "Shopify": Export(SHOPIFY, SHOPIFY_ORDER),
+    "Shopify, with a tip first": Export(
+        SHOPIFY,
+        "#{n},paid,{sold},fulfilled,{sent},{sold},1,Tip,,\n"
+        "#{n},,,,,{sold},2,Mug,MUG,\n#{n},,,,,{sold},1,Cup,CUP,",
+    ),
+    "Shopify, unfulfilled": Export(
+        SHOPIFY, SHOPIFY_ORDER.replace("fulfilled,{sent}", "unfulfilled,"), answer="Created at"
+    ),
+    "Zoho": Export(
+        "Order Date,Expected Shipment Date,SalesOrder Number,Status,SKU,QuantityOrdered",
+        "{sold},{sent},SO-{n},fulfilled,MUG,2\n{sold},{sent},SO-{n},fulfilled,CUP,1",
+        "%Y-%m-%d",
+    ),
+    "Square": Export(
+        "Date,Time,Item,Qty,Price Point Name,SKU,Transaction ID,Event Type,Location",
+        "{sold},Mug,2.0,Regular,MUG,t{n},Payment,main\n{sold},Cup,1.0,Regular,CUP,t{n},Payment,main",
+        "%m/%d/%Y,%H:%M:%S",
+    ),
+    "Amazon": Export(
+        "amazon-order-id,purchase-date,last-updated-date,order-status,sku,quantity",
+        "302-{n},{sold},{sent},Shipped,MUG,2\n302-{n},{sold},{sent},Shipped,CUP,1",
+        "%Y-%m-%dT%H:%M:%S%z",
+    ),
+    "eBay": Export(
+        "Sales record number,Order number,Item number,Custom label,Quantity,Sale date,"
+        "Paid on date,Shipped on date",
+        "{n},01-{n},,,3,{sold},{sold},{sent}\n"
+        "{n},01-{n},110011,MUG,2,{sold},,\n{n},01-{n},110022,CUP,1,{sold},,",
+        "%b-%d-%y",
+    ),
+    "Etsy": Export(
+        "Sale Date,Item Name,Quantity,Date Paid,Date Shipped,Order ID,SKU",
+        "{sold},Mug,2,{sold},{sent},{n},MUG\n{sold},Cup,1,{sold},{sent},{n},CUP",
+        "%m/%d/%y",
+    ),
+    "order and ship dates": Export(
+        "Order ID,Order Date,Ship Date,SKU,Quantity",
+        "{n},{sold},{sent},MUG,2\n{n},{sold},{sent},CUP,1",
+        "%d/%m/%Y",
+    ),
+    "a date only beside the postage": Export(
+        "Order,Order date,SKU,Quantity", "{n},{sold},Shipping,1\n,,MUG,2\n,,CUP,1"
+    ),
+    "days up to today": Export(
+        "Order,Date,SKU,Quantity",
+        "{n},{sold},MUG,2\n{n},{sold},CUP,1",
+        "%Y-%m-%d",
+        answer="start of their day",
+        newest_days_ago=0,
+    ),
+    "an unknown heading": Export(
+        "Order,Zorp,SKU,Quantity", "{n},{sold},MUG,2\n{n},{sold},CUP,1", answer="these times"
+    ),
+    "no order numbers": Export(
+        "Date,SKU,Quantity", "{sold},MUG,2\n{sold},CUP,1", "%Y-%m-%d", answer="each line"
+    ),
+}
+
+
+def ago(days):
+    return (datetime.now(UTC) - timedelta(days=days)).astimezone()
+
+
+def month_of(export):
+    lines = [export.headings]
+    for number in range(ORDERS):
+        days = export.newest_days_ago + number
+        sold = ago(days).strftime(export.date_format)
+        sent = ago(days - 1).strftime(export.date_format)
+        lines.append(export.order.format(n=5000 - number, sold=sold, sent=sent))
+    return "\n".join(lines)
+
+
+@pytest.fixture
+def anyio_backend():
+    return jumping_clock("asyncio")
+
+
+@pytest.fixture
+async def client(no_saved_layouts):
+    async with MemoryCluster(1) as cluster, cluster.client() as client:
+        yield client
+
+
+@pytest.fixture
+async def tab(client):
+    async with running_page(client) as (app, _):
+        yield Tab(app)
+
+
+async def preview(tab, file, kind="orders"):
+    await tab.open("/ui/files")
+    return await tab.form("upload").submit(tab, file, kind=kind)
+
+
+async def choose(tab, label):
+    return await tab.press("Update the preview", **tab.choice(label))
+
+
+@pytest.mark.parametrize("name", EXPORTS)
+async def test_last_months_orders_leave_the_stock_as_listed(client, tab, name, caplog):
+    export = EXPORTS[name]
+    await preview(tab, "Code,Product,In stock\nMUG,Blue mug,5\nCUP,Egg cup,70\n", "set")
+    await tab.press(BOOK)
+    await preview(tab, month_of(export))
+    if export.answer:
+        assert BOOK not in tab.text
+        await choose(tab, export.answer)
+    await tab.press(BOOK)
+
+    assert [await client.available(sku) for sku in ("MUG", "CUP")] == [5, 70]
+    await tab.open("/ui/reorder")
+    await tab.open(tab.links("Download")[0])
+    rows = csv.DictReader(io.StringIO(tab.html.lstrip("\ufeff")))
+    assert {row["SKU"]: int(row["Sold"]) for row in rows} == {"MUG": 2 * ORDERS, "CUP": ORDERS}
+    assert not [record for record in caplog.records if record.name.startswith("distinv.files")]
+
+
+def order(number, quantity, *, ordered, shipped):
+    """Return the line of an order for mugs. Its times are in days before now."""
+    shipped_at = "" if shipped is None else ago(shipped).strftime(ISO)
+    return f"{number},{ago(ordered):{ISO}},{shipped_at},MUG,{quantity}\n"
+
+
+HEADINGS = "Order,Order date,Ship date,SKU,Quantity\n"
+BEFORE_COUNT = order("A", 1, ordered=8, shipped=7)
+AROUND_COUNT = order("B", 2, ordered=6, shipped=4)
+NOT_SHIPPED = order("C", 4, ordered=6, shipped=None)
+AFTER_COUNT = order("D", 8, ordered=3, shipped=2)
+
+
+async def count_mugs(client, days_ago=5):
+    await client.put_item("MUG")
+    await client.set_on_hand("MUG", 30, reason="count", force=True, occurred_at=ago(days_ago))
+
+
+@pytest.mark.parametrize(("label", "units"), [("Order date", 8), ("Ship date", 14), ("of now", 15)])
+async def test_each_answer_shows_the_units_that_it_subtracts(client, tab, label, units):
+    await count_mugs(client)
+    text = await preview(tab, HEADINGS + BEFORE_COUNT + AROUND_COUNT + NOT_SHIPPED + AFTER_COUNT)
+    assert text.count(QUESTION) == 1
+    assert re.search(rf"{label}\D*(\d+)", text.partition(QUESTION)[2])[1] == str(units)
+    await choose(tab, label)
+    await tab.press(BOOK)
+    assert await client.available("MUG") == 30 - units
+
+
+@pytest.mark.parametrize("line", [AROUND_COUNT, NOT_SHIPPED], ids=["later", "empty"])
+async def test_released_form_cannot_book_while_the_question_is_open(client, tab, line):
+    await count_mugs(client)
+    await preview(tab, HEADINGS + BEFORE_COUNT + AFTER_COUNT + line)
+    assert QUESTION in await tab.post(tab.path, action="book", revision="1")
+    assert await client.available("MUG") == 30
+
+
+@pytest.mark.parametrize("saved", ["Order date", "Ship date", "of now"])
+async def test_saved_answer_holds_until_a_count_divides_a_new_order(client, tab, saved):
+    await count_mugs(client)
+    await preview(tab, HEADINGS + AROUND_COUNT)
+    await choose(tab, saved)
+    await tab.press(BOOK)
+    assert QUESTION not in await preview(tab, HEADINGS + AROUND_COUNT + AFTER_COUNT)
+    await tab.press(BOOK)
+    before = await client.available("MUG")
+    assert BOOK not in await preview(tab, HEADINGS + AROUND_COUNT + NOT_SHIPPED)
+    await choose(tab, "of now")
+    await tab.press(BOOK)
+    assert await client.available("MUG") == before - 4
+
+
+async def test_saved_now_does_not_subtract_counted_orders(client, tab):
+    await count_mugs(client)
+    await preview(tab, HEADINGS + AFTER_COUNT)
+    await choose(tab, "of now")
+    await tab.press(BOOK)
+    assert BOOK not in await preview(tab, HEADINGS + BEFORE_COUNT)
+
+
+async def test_another_answer_recognizes_the_orders_that_are_booked(client, tab):
+    await count_mugs(client)
+    await preview(tab, HEADINGS + AFTER_COUNT)
+    await tab.press(BOOK)
+    await preview(tab, HEADINGS + AFTER_COUNT + AROUND_COUNT)
+    assert "Rejected" not in await choose(tab, "Ship date")
+    await tab.press(BOOK)
+    assert await client.available("MUG") == 20
+
+
+async def test_count_after_the_preview_opens_the_question(client, tab):
+    await count_mugs(client, days_ago=20)
+    await preview(tab, HEADINGS + AROUND_COUNT + AFTER_COUNT)
+    await count_mugs(client)
+    assert QUESTION in await tab.press(BOOK)
+    assert await client.available("MUG") == 30
+
+
+async def test_unreadable_date_does_not_fall_back_on_now_after_a_count(client, tab):
+    await count_mugs(client)
+    await preview(tab, HEADINGS + BEFORE_COUNT + AFTER_COUNT + "E,soon,,MUG,1\n")
+    assert QUESTION in tab.text
+    assert BOOK not in tab.text
+
+
+@pytest.mark.parametrize("line", [BEFORE_COUNT, AROUND_COUNT], ids=["preselected", "open"])
+async def test_preview_imports_a_dated_file_once(client, tab, monkeypatch, line):
+    runs = []
+    import_file = upload_steps.import_file
+
+    async def counted_import(*arguments):
+        runs.append(arguments)
+        return await import_file(*arguments)
+
+    monkeypatch.setattr(upload_steps, "import_file", counted_import)
+    await count_mugs(client)
+    assert QUESTION in await preview(tab, HEADINGS + line)
+    assert len(runs) == 1
