@@ -45,7 +45,7 @@ def sales(lines: int, dates: list[str]) -> str:
 async def upload(browser: httpx.AsyncClient, kind: str, text: str) -> httpx.Response:
     fields = {"kind": kind, "happened": "yes", "on_shelves": "yes"}
     response = await browser.post("/ui/files", data=fields, files={"file": ("shop.csv", text)})
-    assert "Book the file" in response.text, response.text
+    assert ("at these times" if kind == "orders" else "Book the file") in response.text
     return response
 
 

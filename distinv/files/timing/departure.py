@@ -27,6 +27,7 @@ from distinv.files.timing.choices import AS_OF_NOW, DAY_END, Choice, answers_for
 from distinv.files.timing.columns import TimeColumn, time_columns
 from distinv.files.timing.dating import choices_for, chosen_column
 from distinv.files.timing.lines import DAY_US, LineTimes, WrittenTimes
+from distinv.files.timing.spellings import tidied
 from distinv.files.timing.unused import is_known_time, is_worth_asking, without_other_roles
 from distinv.files.words import words_for
 from distinv.layout import IGNORE
@@ -86,6 +87,10 @@ class DepartureCheck:
         """The answer that this check has added to the run's options."""
         self.subtracted: dict[Answer, dict[str, Decimal]] = {}
         """The amount by unit that each answer subtracts, if a count affects the file."""
+        self.has_passed = False
+        """Whether `compare` has let the run continue."""
+        self._unreadable: Message | None = None
+        """The problem of a file whose only dates cannot be read."""
         self._readings: list[_Reading] = []
         self._now = Answer(AS_OF_NOW, {})
         self._order_dates: list[_Reading] = []
@@ -98,7 +103,7 @@ class DepartureCheck:
     @property
     def applies(self) -> bool:
         """Whether the file has dates to choose from."""
-        return bool(self._readings)
+        return bool(self._readings or self._unreadable)
 
     @property
     def is_open(self) -> bool:
@@ -111,7 +116,7 @@ class DepartureCheck:
     def question(self) -> Question | None:
         """The question to show, whether it is open or has a default."""
         if self.is_open:
-            text = _UNCLEAR
+            text = self._unreadable or _UNCLEAR
         elif self._has_answer or not self._order_dates:
             return None
         elif self._precedes_count:
@@ -144,6 +149,21 @@ class DepartureCheck:
             self.preselected = self._order_dates[0].answer
             table.options = evolve(table.options, **self.preselected.options)
         self._is_dated = chosen_column(table) is not None
+        if not self._readings and not table.times:
+            self._note_unreadable_dates(table)
+
+    def _note_unreadable_dates(self, table: Table) -> None:
+        """Offer only "as of now" for order dates such as a spreadsheet's 46376."""
+        label = table.heading_for("date")
+        columns = [column for column in time_columns(table, [label]) if column.label == label]
+        cells = (tidied(cell) for column in columns for _line, cell in column.cells())
+        if example := next(filter(None, cells), ""):
+            self._now = Answer(AS_OF_NOW, {"times": {label: IGNORE}})
+            self._unreadable = Message(
+                "{text!r:.60} cannot be read as a date. If these goods left before your latest "
+                "count or stock list, write the dates like 2026-03-02, or enter a time below.",
+                text=example,
+            )
 
     def _readings_of(
         self, column: TimeColumn, now_us: int, *, names_column: bool
@@ -152,7 +172,8 @@ class DepartureCheck:
         written = WrittenTimes(column.cells())
         spelling = written.spelling()
         if not spelling.has_dates:
-            self._has_empty_column = True  # No order has left yet.
+            if not any(map(tidied, written.lines_by_hour)):
+                self._has_empty_column = True  # No order has left yet.
             return
         by_order = [LineTimes(written, order) for order in spelling.orders]
         by_order.sort(key=partial(_unlikelihood, now_us))
@@ -181,6 +202,7 @@ class DepartureCheck:
         if self.is_open and not dry_run:  # A count has been entered since the preview.
             assert self.question is not None
             raise asking(self.question)
+        self.has_passed = True
 
     def _add_up(
         self, movements: Movements, counts: Mapping[Key, LatestCount], unit_of: UnitOf
@@ -195,9 +217,13 @@ class DepartureCheck:
                 self._readings_differ |= early != early_by_reading[0]
                 for row in early:
                     counted[row.sku] += row.quantity
-        self._precedes_count = any(counted_by_reading)
+        self._precedes_count = any(counted_by_reading) or self._unreadable is not None
         if not self._precedes_count:
             return
+        if not self._readings_differ and len(self._readings) > len(self._order_dates):
+            self._readings_differ = any(
+                _has_unshipped_lines(movements(), reading, counts) for reading in self._readings
+            )
         self.subtracted[self._now] = _uncounted_by_unit(sold, Counter(), unit_of)
         for reading, counted in zip(self._readings, counted_by_reading, strict=True):
             self.subtracted[reading.answer] = _uncounted_by_unit(sold, counted, unit_of)
@@ -205,11 +231,12 @@ class DepartureCheck:
 
 def _date_columns(table: Table) -> list[TimeColumn]:
     """Return the columns that could date the lines, even a `Shipped at` that is still empty."""
-    shipped = filter(words_for("time_of_departure").matches, table.layout.columns)
+    headings = words_for("time_of_departure")
+    shipped = [label for label in table.layout.columns if headings.matches(label.partition("(")[0])]
     answered = [label for label, use in table.times.items() if use != IGNORE]
     columns = {column.label: column for column in time_columns(table, answered)}
     # A second search keeps an empty column from taking the times of day of another.
-    for column in time_columns(table, list(shipped)):
+    for column in time_columns(table, shipped):
         columns.setdefault(column.label, column)
     usable = without_other_roles(table, list(columns.values()))
     return [column for column in usable if is_worth_asking(column) or column.label in answered]
@@ -244,6 +271,24 @@ def _before_counts(
         if count and time_us and time_us < count.time_us:
             early.append(row)
     return early
+
+
+def _has_unshipped_lines(
+    movements: Iterable[Sequence[ImportRow]], reading: _Reading, counts: Mapping[Key, LatestCount]
+) -> bool:
+    """Return whether a column dates single lines, and only a part of an order precedes a count."""
+    dates_single_lines = False
+    has_undated_line = False
+    for rows in movements:
+        if len(rows) < 2:
+            continue
+        dated = {row.line for row in rows if reading.times.of(row.line)}
+        if dated - {min(row.line for row in rows)}:
+            dates_single_lines = True
+        for row in _before_counts(rows, reading, counts):
+            if row.quantity and row.line not in dated:
+                has_undated_line = True
+    return dates_single_lines and has_undated_line
 
 
 def _uncounted_by_unit(

@@ -12,6 +12,7 @@ import pytest
 from support.web.asgi_shop import running_page
 from support.web.tab import Tab
 
+from distinv import Unavailable
 from distinv.testing import MemoryCluster, jumping_clock
 from distinv.web.page import upload_steps
 
@@ -235,6 +236,46 @@ async def test_count_after_the_preview_opens_the_question(client, tab):
     await count_mugs(client)
     assert QUESTION in await tab.press(BOOK)
     assert await client.available("MUG") == 30
+
+
+async def test_outage_does_not_skip_the_question(client, tab, monkeypatch):
+    async def fail(*arguments):
+        raise Unavailable("No quorum.")
+
+    await count_mugs(client, days_ago=20)
+    await preview(tab, HEADINGS + AROUND_COUNT)
+    await count_mugs(client)
+    with monkeypatch.context() as patch:
+        patch.setattr(upload_steps, "import_file", fail)
+        await tab.press(BOOK)
+    assert QUESTION in await tab.press("Continue booking")
+    await choose(tab, "Ship date")
+    await tab.press(BOOK)
+    assert await client.available("MUG") == 28
+
+
+async def test_column_of_unreadable_dates_asks_once(client, tab):
+    await count_mugs(client)
+    file = "Order,Order date,SKU,Quantity\n{},46376,MUG,2\n"
+    assert "cannot be read as a date" in await preview(tab, file.format("A"))
+    assert BOOK not in tab.text
+    await choose(tab, "of now")
+    await tab.press(BOOK)
+    assert QUESTION not in await preview(tab, file.format("B"))
+
+
+@pytest.mark.parametrize("heading", ["Date sent", "Fulfilled at (UTC)", "Dispatched"])
+async def test_empty_column_of_shipping_dates_opens_the_question(client, tab, heading):
+    await count_mugs(client)
+    assert QUESTION in await preview(tab, HEADINGS.replace("Ship date", heading) + NOT_SHIPPED)
+    assert BOOK not in tab.text
+
+
+async def test_partly_shipped_order_opens_the_question(client, tab):
+    await count_mugs(client)
+    waiting = order("A", 4, ordered=8, shipped=None)
+    assert QUESTION in await preview(tab, HEADINGS + waiting + BEFORE_COUNT)
+    assert BOOK not in tab.text
 
 
 async def test_unreadable_date_does_not_fall_back_on_now_after_a_count(client, tab):
