@@ -1,6 +1,7 @@
 """Leave the lines of SKUs that are not items, such as a carrier bag, out of their orders.
 
 The sale's note names these SKUs, so the order does not look changed once they have become items.
+An order without any other items gets a ledger entry of 0 units with that note.
 Amendments and other programs' sales have no such note. For them, the option keeps covering an item
 whose first ledger entry is later than the order's sale.
 """
@@ -16,7 +17,9 @@ from distinv._util.messages import Message
 from distinv.api import paging, query_builders
 from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
+from distinv.files.booking.marks import ImportMark
 from distinv.files.checking.names import Names
+from distinv.files.orders.days import may_be_same_order
 from distinv.files.orders.first_pass import OrderPass
 from distinv.files.orders.ledger import BookedOrders
 from distinv.files.orders.order import ORDERED, FileOrder
@@ -41,6 +44,8 @@ class UnlistedItems:
         self._rejected: set[str] = set()
         self._left_out: dict[str, list[ImportRow]] = {}
         """The rows that were left out of each order."""
+        self.unrecorded: list[str] = []
+        """The orders that have only unlisted items, and no entry that says so."""
         self._first_entries: dict[str, tuple[int, int]] = {}
         """The time and seq at which each chosen SKU that is now an item entered the ledger."""
 
@@ -62,10 +67,19 @@ class UnlistedItems:
         """Return whether a code is neither an item, nor a barcode that several items share."""
         return self._names.is_new(sku) and not self._names.barcodes.get(sku)
 
+    def _recorded(self, reference: str, rows: Sequence[ImportRow]) -> set[str]:
+        """Return the SKUs in an order's entries of 0 units, unless its number has been reused."""
+        skus: set[str] = set()
+        for mark in self._ledger.unlisted_marks(reference):
+            days = {row.day for row in rows} - {""}
+            if not days or any(may_be_same_order(day, mark.day, is_fixed=False) for day in days):
+                skus.update(mark.unlisted)
+        return skus
+
     def _skus_to_leave_out(self, reference: str, rows: Sequence[ImportRow]) -> set[str]:
         skus = {row.sku for row in rows if row.sku in self.chosen and self._is_unlisted(row.sku)}
         skus |= self._listed_since_sale(reference, rows)
-        for code in self._ledger.unlisted_items(reference):
+        for code in self._ledger.unlisted_items(reference) | self._recorded(reference, rows):
             skus.add(self._first_pass.skus.get(code, code))  # It may have become a barcode.
         if skus and self._ledger.has(reference):
             # An item may have been deleted since its sale, which must not be taken back.
@@ -105,6 +119,20 @@ class UnlistedItems:
         if left_out := self.ordered_rows(order.reference):
             order.add("sold", replace(left_out[0], quantity=0))
             self._first_pass.tally.ignored.pop(left_out[0].line, None)
+
+    def note_if_unrecorded(self, order: FileOrder) -> None:
+        """Remember a valid order if no sale will name the items that were left out of it."""
+        rows = self.ordered_rows(order.reference)
+        if not rows or "sold" in order.rows:
+            return
+        unlisted = {row.sku for row in rows if self._is_unlisted(row.sku)}
+        if unlisted - self._recorded(order.reference, rows):
+            self.unrecorded.append(order.reference)
+
+    def mark_of(self, reference: str, import_id: str) -> ImportMark:
+        """Return the mark for the entry of an order in `unrecorded`."""
+        day = self.ordered_rows(reference)[0].day
+        return ImportMark(import_id, day, unlisted=self.skus_of(reference))
 
     def note_rejected(self, sku: str) -> None:
         """Remember the SKU of a rejected line, if an answer could leave it out."""

@@ -23,6 +23,7 @@ _OTHER_SUBJECTS = (
     "heading_product",
     "heading_description",
     "heading_part_no_name",
+    "heading_part_seat",
     "heading_barcode",
     "topic_label",
     "topic_detail",

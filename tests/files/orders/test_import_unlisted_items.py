@@ -109,3 +109,42 @@ def test_unlisted_line_still_dates_its_order(shop):
 def test_unlisted_items_must_be_a_list(shop):
     with pytest.raises(InvalidRequest, match="list of SKUs"):
         shop.load(PLAIN, "1,A,1", unlisted_items="BAG")
+
+
+@pytest.mark.parametrize("options", [NO_BAGS, {}])
+def test_order_of_only_unlisted_items_is_not_sold_later(shop, options):
+    shop.load(PLAIN, "1,BAG,3", **NO_BAGS)
+    list_item(shop)
+    assert not shop.load(PLAIN, "1,BAG,3 2,BAG,1", **options).questions
+    assert shop.level("BAG").on_hand == 9
+
+
+def test_order_of_only_unlisted_items_is_recorded_once_and_not_as_cancelled(shop):
+    shop.load(PLAIN, "1,BAG,3", **NO_BAGS)
+    shop.load(PLAIN, "1,BAG,3 2,B,1", **NO_BAGS)
+    assert len(list(shop.ledger(reference="1"))) == 1
+    shop.load(PLAIN, "1,BAG,3 1,A,2", **NO_BAGS)
+    assert shop.sold() == [2, 1, 0]
+
+
+@pytest.mark.parametrize("rows", ["1,BAG,3", "1,BAG,3 2,A,1"])
+def test_undone_order_of_only_unlisted_items_is_sold(shop, rows):
+    shop.undo_import(shop.load(PLAIN, rows, **NO_BAGS).import_id)
+    list_item(shop)
+    shop.load(PLAIN, rows)
+    assert shop.level("BAG").on_hand == 7
+
+
+def test_reused_number_of_an_order_of_only_unlisted_items_is_sold(shop):
+    shop.load(f"{PLAIN},date", "1,BAG,3,2020-03-01 2,BAG,1,2020-03-01", **NO_BAGS)
+    list_item(shop)
+    shop.load(f"{PLAIN},date", "1,BAG,3,2020-03-20 2,BAG,1,2020-03-01")
+    assert shop.level("BAG").on_hand == 7
+
+
+def test_undone_order_of_only_unlisted_items_is_recorded_again(shop):
+    shop.undo_import(shop.load(PLAIN, "1,BAG,3", **NO_BAGS).import_id)
+    shop.load(PLAIN, "1,BAG,3", **NO_BAGS)
+    list_item(shop)
+    shop.load(PLAIN, "1,BAG,3")
+    assert shop.level("BAG").on_hand == 10

@@ -44,6 +44,8 @@ def offers(shop: OrderImportStore, heading: str, cells: str) -> list[object]:
         ("index", "40 43 44"),
         ("No.", "1 2 3"),
         ("Row ID", "501 502"),
+        ("Table", "T1 T2 T1"),
+        ("Table No", "4 7 4"),
         ("Order line", "1 2 1"),
         ("Hour", "09:15 10:20"),
     ],
@@ -114,3 +116,8 @@ def test_unnumbered_sales_in_json(shop, tmp_path):
     layout = shop.import_file(path, kind="orders", **UNNUMBERED).layout
     assert counts(shop.import_file(path, kind="orders", layout=layout)) == (0, 2, 0)
     assert shop.sold() == [3, 0, 0]
+
+
+def test_unnumbered_refund_is_named_by_its_line(shop):
+    report = shop.load(SALES, "A,2 A,-1", **UNNUMBERED)
+    assert "line 3 returns 1 of 'A'" in report.questions[0].text
