@@ -83,8 +83,6 @@ def parse_time(
 def _readings(naive: datetime) -> list[datetime]:
     """Interpret a local time by the offsets before and after any clock change at that time."""
     try:
-        if naive.timestamp() == naive.replace(fold=1 - naive.fold).timestamp():
-            return [naive.astimezone()] * 2  # The usual case, for each line of an imported file.
         seconds = [naive.replace(microsecond=0, fold=fold).timestamp() for fold in (0, 1)]
         moments = [datetime.fromtimestamp(each, UTC).astimezone() for each in seconds]
     except (ValueError, OverflowError, OSError):

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
-from datetime import datetime, time
+from datetime import date, datetime, time, timedelta, tzinfo
+from functools import cache
 
 from distinv._util.messages import Message, text_of
 from distinv._util.times import DAY_END as LAST_INSTANT
-from distinv._util.times import UnclearTime, parse_time
+from distinv._util.times import UnclearTime, on_local_day, parse_time
 from distinv._util.zones import local_offsets
 from distinv.api.history.names import COUNT
 from distinv.errors import InvalidRequest
@@ -88,6 +89,7 @@ def _settled(column: TimeColumn, choice: Choice) -> Choice:
 def _with_times(column: TimeColumn, choice: Choice) -> Iterator[Row]:
     """Yield the rows with the times of their lines. An unreadable time makes its row invalid."""
     cells = column.cells()
+    zone_on = cache(_steady_zone)
     line = 0
     text = ""
     for row in column.table.rows():
@@ -96,14 +98,21 @@ def _with_times(column: TimeColumn, choice: Choice) -> Iterator[Row]:
             text = tidied(cell)
         if text and not row.problem and not row.skip:
             try:
-                row.values["occurred_at"] = _instant_of(text, choice)
+                row.values["occurred_at"] = _instant_of(text, choice, zone_on)
             except InvalidRequest as error:
                 if not is_total(str(row.values.get("sku", "total"))):  # A footer needs no time.
                     row = Row(row.line, row.values, text_of(error))
         yield row
 
 
-def _instant_of(text: str, choice: Choice) -> datetime:
+def _steady_zone(day: date) -> tzinfo | None:
+    """Return the local offset of a day, or None near a change of the clocks."""
+    zone = on_local_day(day - timedelta(days=1), time.min).tzinfo
+    next_zone = on_local_day(day + timedelta(days=1), LAST_INSTANT).tzinfo
+    return zone if zone == next_zone else None
+
+
+def _instant_of(text: str, choice: Choice, zone_on: Callable[[date], tzinfo | None]) -> datetime:
     """Convert a cell to an exact time. Raises InvalidRequest.
 
     An unclear zone is rejected, because a wrong hour can put a sale on the wrong side of a count.
@@ -114,6 +123,8 @@ def _instant_of(text: str, choice: Choice) -> datetime:
     if written.clock is None:  # Among cells with times, this is how a workbook gives midnight.
         return parse_time(str(written.day), LAST_INSTANT if choice.use == DAY_END else time.min)
     if not written.clock.zone_name or written.clock.zone_name in local_offsets():
+        if zone := written.clock.time.tzinfo or zone_on(written.day):
+            return datetime.combine(written.day, written.clock.time, zone)
         with suppress(UnclearTime):
             return parse_time(f"{written.day} {written.clock.time}")
     raise InvalidRequest(
