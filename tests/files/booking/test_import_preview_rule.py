@@ -1,4 +1,4 @@
-"""On a quiet inventory, the preview of a file of movements equals its booking."""
+"""On a quiet inventory, the preview of a file equals its booking."""
 
 from contextlib import suppress
 from random import Random
@@ -27,6 +27,7 @@ class Story:
         self.orders = {}
         self.stocktake = None
         self.counts = []
+        self.bookings = []
         shop.put_location("shed")
         for sku in SKUS:
             shop.put_item(sku)
@@ -66,6 +67,31 @@ class Story:
             case _:
                 count = shop.set_on_hand(sku, units, location=location, force=True, reason="count")
                 self.counts.append(count)
+
+    def dated_event(self):
+        """Book a late movement or count, or take back all or a part of one."""
+        shop = self.shop
+        sku, location, units, _ = self.line()
+        late = {"location": location, "occurred_at": hour(self.random.choice(self.hours[-8:]))}
+        match self.random.randrange(6):
+            case 0 | 1 if self.bookings:
+                sku, location, seq = self.random.choice(self.bookings[-4:])
+                lines = self.random.choice([None, [Line(sku, 1, location)]])
+                reason = self.random.choice([None, "correction", "returned", "other"])
+                receipt = shop.reverse(seq, lines, reason=reason)
+            case 2:
+                receipt = shop.set_on_hand(sku, units, force=True, reason="count", **late)
+            case 3:
+                receipt = shop.receive({sku: units}, **late)
+            case _:
+                receipt = shop.ship({sku: units}, happened=True, **late)
+        self.bookings.append((sku, location, receipt.seq))
+
+    def stock_list(self):
+        yield "sku,location,on_hand,reason,occurred_at"
+        for sku in SKUS:
+            for location in LOCATIONS:
+                yield f"{sku},{location},{self.random.randrange(9)},count,{self.time()}"
 
     def line(self):
         choice = self.random.choice
@@ -141,6 +167,27 @@ def test_preview_equals_the_booking(tmp_path, kind, seed):
             after = levels_of(shop)
             check_figures(booked, before, after)
             check_figures(preview, before, after)
+            assert preview.totals == booked.totals
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(100))
+def test_preview_of_a_dated_stock_list_equals_the_booking(tmp_path, seed):
+    with DatedShop() as shop:
+        story = Story(shop, seed)
+        importer = TextImporter(shop, tmp_path / "file.csv", on_error="skip")
+        for _ in range(5):
+            for event in [story.event, story.dated_event] * 6:
+                story.wait()
+                with suppress(Rejected, InvalidRequest):
+                    event()
+            rows = list(story.stock_list())
+            before = levels_of(shop)
+            preview = importer.load("set", *rows, dry_run=True)
+            booked = importer.load("set", *rows)
+            assert preview.errors == booked.errors
+            check_figures(preview, before, levels_of(shop))
+            check_figures(booked, before, levels_of(shop))
             assert preview.totals == booked.totals
 
 
