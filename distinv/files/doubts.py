@@ -28,6 +28,8 @@ POSSIBLE_BARCODES = "possible_barcodes"
 """The kind of doubt about barcodes that may be those of packs, or are for existing items."""
 ALREADY_IN_STOCK = "already_in_stock"
 """The kind of doubt about the lines of one file, of which a layout records nothing."""
+COUNTED_CANCELLATIONS = "counted_cancellations"
+"""The subject of such a doubt if this option answers it. Only an explicit answer is saved."""
 
 _ABOUT_ITEMS = (UNUSED_NAMES, UNUSED_BARCODES, POSSIBLE_BARCODES)
 _ACKNOWLEDGED = "acknowledged."
@@ -37,6 +39,11 @@ _NEW = "new."
 def stays_checked(doubt: Question) -> bool:
     """Return whether confirming a preview only acknowledges the doubt."""
     return doubt.kind in (UNUSED_COLUMN, UNUSED_TIME, ALREADY_IN_STOCK, *_ABOUT_ITEMS)
+
+
+def offers_restocking(doubt: Question) -> bool:
+    """Return whether this is the doubt about cancelled units that a count may have left out."""
+    return doubt.kind == ALREADY_IN_STOCK and doubt.subject == COUNTED_CANCELLATIONS
 
 
 def subjects_of(doubt: Question) -> list[str]:
