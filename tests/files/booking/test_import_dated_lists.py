@@ -3,6 +3,7 @@
 import pytest
 from support.dated_shop import DatedShop, hour
 from support.files.text_imports import TextImporter
+from support.inventory.archiving import archive_up_to
 
 from distinv.api.history import later_movements
 from distinv.files.booking import batches
@@ -67,3 +68,14 @@ def test_history_that_is_too_long_is_left_to_the_servers(shop, load, monkeypatch
     report = load("A,1")
     assert any("leave out 1 of the levels" in note for note in report.notes)
     assert shop.level("A").on_hand == 6
+
+
+def test_archived_time_leaves_out_only_its_own_line(shop, tmp_path):
+    sale = shop.ship({"A": 1})
+    archive_up_to(shop.at(1_000), sale.seq)
+    shop.ship({"B": 1})
+    rows = f"A,3,count,{hour(1).isoformat()}", f"B,3,count,{hour(999).isoformat()}"
+    importer = TextImporter(shop, tmp_path / "list.csv", dry_run=True)
+    report = importer.load("set", "sku,on_hand,reason,occurred_at", *rows)
+    assert changes_of(report) == {"B": (9, 2)}
+    assert any("leave out 1 of the levels" in note for note in report.notes)
