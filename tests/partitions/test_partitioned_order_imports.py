@@ -9,6 +9,7 @@ import anyio
 import pytest
 from partitioned_shop import ORDER, SOLD, UNSOLD, A, B, C, before, client_of, stock, stocked
 
+from distinv import InvalidRequest
 from distinv.inventory.protocol.commands import Fulfill
 
 pytestmark = [pytest.mark.anyio, pytest.mark.parametrize("anyio_backend", ["asyncio"])]
@@ -102,3 +103,15 @@ async def test_lines_that_may_be_in_the_stock_get_a_doubt(tmp_path: Path) -> Non
         assert report.applied == 2
         assert f"overwritten ({A!r}" in doubt.text
         assert f"sale ({B!r}" in doubt.text
+
+
+@pytest.mark.slow
+async def test_restocking_is_neither_offered_nor_accepted(tmp_path: Path) -> None:
+    async with stocked() as (shop, _):
+        await shop.import_file(export(tmp_path / "a.csv"), kind="orders")
+        await shop.set_on_hand(A, 5, force=True, reason="count")
+        path = export(tmp_path / "a.csv", "cancelled")
+        with pytest.raises(InvalidRequest, match="cannot restock"):
+            await shop.import_file(path, kind="orders", counted_cancellations="restock")
+        (doubt,) = (await shop.import_file(path, kind="orders")).doubts
+        assert [answer.options for answer in doubt.answers] == [{}]
