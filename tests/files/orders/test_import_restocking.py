@@ -178,3 +178,13 @@ def test_unpicked_order_before_a_count_gets_a_doubt(shop, load, statuses, counte
     report = load(11, f"3,,{statuses}", "line status")
     assert ["too high" in each.text for each in report.doubts] == [True] * warns
     assert load(12, f"3,,{statuses}", "line status").doubts == ()
+
+
+@pytest.mark.parametrize(("cells", "counted"), [(CANCELLED, 20), ("1,,paid,", 19)])
+def test_option_is_offered_for_units_that_are_added_after_a_count(shop, load, cells, counted):
+    load(9, PAID)
+    load(10, cells)
+    shop.at(11).count_mugs(counted)
+    (doubt,) = load(12, PAID, dry_run=True).doubts
+    assert load(12, PAID, **doubt.answers[0].options).doubts == ()
+    assert shop.mugs == 17
