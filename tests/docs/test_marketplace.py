@@ -1,4 +1,4 @@
-"""Run the manual's marketplace job through an outage, unimported sales, rate limits and a count."""
+"""Run the manual's marketplace job through outages, rate limits, changed orders and counts."""
 
 from __future__ import annotations
 
@@ -160,15 +160,50 @@ def test_only_sellable_units_are_pushed(office, market, synchronize):
     assert market.listed == {"MUG": 6, "CUP": 0}
 
 
-@pytest.mark.parametrize("is_imported", [True, False])
-def test_count_leaves_out_an_unpicked_order(office, market, synchronize, is_imported):
+@pytest.mark.parametrize("is_counted", [True, False])
+def test_listings_follow_each_change_of_an_unpicked_order(office, market, synchronize, is_counted):
     market.sell("A", MUG=3)
-    if is_imported:
-        synchronize()
-    count(office, {"MUG": 7})  # All 10 are still on the shelf.
     synchronize()
-    assert market.listed["MUG"] == 7
+    for old, new, mugs, cups in [
+        ("MUG,3", "MUG,2", 8, 10),
+        ("MUG,2", "MUG,5", 5, 10),
+        ("paid", "cancelled", 10, 10),
+        ("cancelled", "paid", 5, 10),
+        ("MUG,5", "CUP,4", 10, 6),
+        ("paid", "cancelled", 10, 10),
+    ]:
+        if is_counted:
+            count(office, market.quantities())  # The shelf, without the order.
+        market.orders = market.orders.replace(old, new)
+        for _ in range(2):
+            assert synchronize() == []
+            assert market.listed == {"MUG": mugs, "CUP": cups}, new
+    assert not any("returned" in entry.breakdown for entry in office.iter_ledger())
 
+
+def test_edited_order_does_not_hold_back_a_delivery(office, market, synchronize):
+    market.sell("A", MUG=3)
+    synchronize()
+    market.orders = market.orders.replace("MUG,3", "MUG,4")
+    office.receive({"CUP": 5})
+    assert synchronize() == []
+    assert market.listed == {"MUG": 6, "CUP": 15}
+
+
+def test_order_that_a_count_included_is_not_put_back(office, market, synchronize):
+    market.sell("A", MUG=3)
+    count(office, {"MUG": 10})
+    synchronize()
     market.orders = market.orders.replace("paid", "cancelled")
     assert synchronize() == []
     assert market.listed["MUG"] == 10
+
+
+def test_job_warns_of_an_order_that_a_count_may_include(office, market, synchronize, caplog):
+    market.sell("A", MUG=3)
+    count(office, {"MUG": 10})
+    assert synchronize() == []
+    assert any("'MUG'" in record.message for record in caplog.records if record.name == "market")
+    count(office, {"MUG": 7})
+    synchronize()
+    assert market.listed["MUG"] == 7
