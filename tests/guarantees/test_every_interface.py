@@ -2,6 +2,7 @@
 
 The same week goes through each interface. Its delivery notes are up to two days late, so goods are
 sold out, moved, written off and counted before the books have them. Nothing is entered twice.
+Web orders wait for picking, and are reduced, cancelled and reopened before and after a count.
 
 Partitioned clients have no row, because a reported movement cannot span partitions.
 """
@@ -12,35 +13,41 @@ import pytest
 from attrs import evolve
 from support.sweeps import sweep
 from week import interfaces
+from week.orders import draw_orders
 from week.shelf import DAYS, draw_week, expected_report, stock_after
 from week.shop import Shop
 
 TABLE = """
-                delivery  sale  take_back  void  move  write_off  count
-Store           x         x     x          x     x     x          x
-BlockingClient  x         x     x          x     x     x          x
-AsyncClient     x         x     x          x     x     x          x
-CommandLine     x         x     x          x     x     x          x
-Http            x         x     x          x     x     x          x
-Files           x         x     x          x     (1)   x          x
-FilesByCommand  x         x     x          x     (1)   x          x
-FilesByHttp     x         x     x          x     (1)   x          x
-PageUploads     x         x     x          x     (1)   x          x
-PageForms       x         x     x          x     x     x          x
-Till            (2)       x     x          x     (2)   (2)        (2)
-Checkout        (3)       x     (4)        (4)   (3)   (3)        (3)
+                delivery  sale  take_back  void  move  write_off  count  order
+Store           x         x     x          x     x     x          x      (5)
+BlockingClient  x         x     x          x     x     x          x      (5)
+AsyncClient     x         x     x          x     x     x          x      (5)
+CommandLine     x         x     x          x     x     x          x      (5)
+Http            x         x     x          x     x     x          x      (5)
+Files           x         x     x          x     (1)   x          x      x
+FilesByCommand  x         x     x          x     (1)   x          x      x
+FilesByHttp     x         x     x          x     (1)   x          x      x
+PageUploads     x         x     x          x     (1)   x          x      x
+PageForms       x         x     x          x     x     x          x      (5)
+Till            (2)       x     x          x     (2)   (2)        (2)    (5)
+Checkout        (3)       x     (4)        (4)   (3)   (3)        (3)    (5)
 """
 REASONS = {
     "(1)": "A row has one location, so no kind of import moves goods between two.",
     "(2)": "A till records only the receipts of customers, at one location.",
     "(3)": "A checkout knows only the orders of customers.",
     "(4)": "No answer lowers an order's shipped units, because it could be a stale one.",
+    "(5)": "Only an import books an order as gone before it is picked. The others reserve it.",
 }
 """Why an interface lacks a movement. The office then enters it with its client."""
 
 MOVEMENTS, *ROWS = (line.split() for line in TABLE.strip().splitlines())
 CELLS = {name: dict(zip(MOVEMENTS, cells, strict=True)) for name, *cells in ROWS}
 SEED = 26
+
+
+def whole_week():
+    return sorted(draw_week(SEED) + draw_orders(SEED), key=lambda event: event.entered_at)
 
 
 @pytest.fixture
@@ -53,12 +60,15 @@ def shop(name, tmp_path):
 def test_week_gives_the_same_stock_and_reports_through_every_interface(name, shop):
     interface = getattr(interfaces, name)(shop)
     office = interfaces.BlockingClient(shop)
+    files = interfaces.Files(shop)
     entered = []
 
-    for event in draw_week(SEED):
+    for event in whole_week():
         shop.skip_to(event.entered_at)
         if CELLS[name][event.kind] == "x":
             getattr(interface, event.kind)(event)
+        elif event.kind == "order":
+            files.order(event)
         elif event.sale:
             getattr(office, event.kind)(evolve(event, sale=interface.reference(event.sale)))
         else:
@@ -80,7 +90,7 @@ def test_each_empty_cell_has_a_reason():
 
 
 def test_week_has_movements_that_the_books_lack_and_that_a_count_includes():
-    week = draw_week(SEED)
+    week = whole_week()
     short = set()
     counted = set()
     sold_out = set()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from urllib.parse import urlencode
 
 from support.web.asgi_caller import Caller
 from support.web.forms import forms_in
@@ -10,6 +11,8 @@ from support.web.tab import Tab
 
 from distinv import Line, OrderStatus, sync
 from week.shelf import LOCATIONS, MONDAY
+
+_ANSWER_LABELS = {"update": "change such orders", "restock": "put the units back"}
 
 
 class Interface:
@@ -102,6 +105,7 @@ class Files(Interface):
     def __init__(self, shop):
         super().__init__(shop)
         self._orders = []
+        self._web_orders = {}
 
     def delivery(self, event):
         self._write("receive", self._rows(event, event.lines))
@@ -120,6 +124,11 @@ class Files(Interface):
                 row["status"] = "voided"
         self._write("orders", self._orders)
 
+    def order(self, event):
+        self._web_orders[event.row["reference"]] = event.row
+        rows = list(self._web_orders.values())
+        self._write("orders", rows, changed_orders="update", counted_cancellations="restock")
+
     def write_off(self, event):
         self._write("adjust", self._rows(event, _losses(event)))
 
@@ -132,25 +141,28 @@ class Files(Interface):
         )
         return [{"sku": sku, "quantity": str(units), **cells} for sku, units in lines.items()]
 
-    def _write(self, kind, rows):
+    def _write(self, kind, rows, **answers):
         path = self.shop.folder / f"{kind}.csv"
         table = [rows[0].keys(), *(row.values() for row in rows)]
-        path.write_text("".join(",".join(cells) + "\n" for cells in table))
-        self._import(path, kind, happened=kind != "set")
+        path.write_text("".join(",".join(map(str, cells)) + "\n" for cells in table))
+        self._import(path, kind, happened=kind != "set", **answers)
 
-    def _import(self, path, kind, happened):
-        assert self.shop.office.import_file(path, kind=kind, happened=happened).errors == ()
+    def _import(self, path, kind, happened, **answers):
+        report = self.shop.office.import_file(path, kind=kind, happened=happened, **answers)
+        assert report.errors == ()
 
 
 class FilesByCommand(Files):
-    def _import(self, path, kind, happened):
+    def _import(self, path, kind, happened, **answers):
         options = ["--happened"] if happened else []
+        options += [f"--{name.replace('_', '-')}={value}" for name, value in answers.items()]
         self.shop.run("import", path, f"--kind={kind}", *options)
 
 
 class FilesByHttp(Files):
-    def _import(self, path, kind, happened):
-        route = f"/imports/{kind}?happened={str(happened).lower()}"
+    def _import(self, path, kind, happened, **answers):
+        query = urlencode({"happened": str(happened).lower(), **answers})
+        route = f"/imports/{kind}?{query}"
         response = self.shop.wait_for(Caller(self.shop.app), "POST", route, body=path.read_bytes())
         assert response.json.get("errors") == [], response.body
 
@@ -168,6 +180,11 @@ class Clerk:
     def field_labelled(self, label):
         return re.search(f'name="([^"]*)"[^>]*aria-label="{label}', self.tab.html)[1]
 
+    def answer_if_offered(self, label):
+        pattern = rf'name="([^"]*)" value="(\d+)">\s*<span>{label}'
+        if choice := re.search(pattern, self.tab.html, re.IGNORECASE):
+            self.submit("answer", **{choice[1]: choice[2]})
+
     def submit(self, name, **typed):
         """Submit the first form with this id, action or path."""
         for form in forms_in(self.tab.html):
@@ -179,10 +196,12 @@ class Clerk:
 
 
 class PageUploads(Files):
-    def _import(self, path, kind, happened):
+    def _import(self, path, kind, happened, **answers):
         clerk = Clerk(self.shop)
         clerk.open("/ui/files?location=main")
         clerk.submit("upload", file=path.read_text(), kind=kind)
+        for value in answers.values():
+            clerk.answer_if_offered(_ANSWER_LABELS[value])
         clerk.submit("book")
         assert "Booked:" in clerk.tab.text
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import Counter
 from datetime import datetime, timedelta
-from itertools import product
 from random import Random
 
 from attrs import evolve, frozen
@@ -21,6 +20,7 @@ _DAILY = ("delivery", "delivery", "sale", "sale", "sale", "move", "write_off", "
 _EFFECTS = {
     "delivery": ("received", +1),
     "sale": ("sold", -1),
+    "order": ("sold", -1),
     "take_back": ("returned", +1),
     "void": ("sold", +1),
     "move": ("transferred", -1),
@@ -39,6 +39,8 @@ class Event:
     entered_at: datetime
     sale: str | None = None
     """The reference of the sale that is taken back or voided."""
+    row: dict[str, object] | None = None
+    """A web order as the shop now exports it. `lines` has the change of its sold units."""
 
     @property
     def destination(self):
@@ -134,9 +136,11 @@ def expected_report(events, day, dated_by):
         for level, column, change in event.changes():
             report[level, column] += -change if column == "sold" else change
             moved[level] += change
-    for level in product(SKUS, LOCATIONS):
-        opening = stock_after(before)[level]
-        closing = stock_after(before + during)[level]
+    openings = stock_after(before)
+    closings = stock_after(before + during)
+    for level in openings.keys() | closings.keys() | moved.keys():
+        opening = openings[level]
+        closing = closings[level]
         report[level, "count_difference"] = closing - opening - moved[level]
         if dated_by == "booking":  # This report shows shortfalls instead of negative stock.
             report[level, "closing_shortfall"] = max(0, -closing)
