@@ -12,7 +12,10 @@ from support.web.tab import Tab
 from distinv import Line, OrderStatus, sync
 from week.shelf import LOCATIONS, MONDAY
 
-_ANSWER_LABELS = {"update": "change such orders", "restock": "put the units back"}
+_ANSWER_LABELS = {
+    "update": "change such orders",
+    "restock": "(?:put the units back|subtract added)",
+}
 
 
 class Interface:
