@@ -15,7 +15,7 @@ import nox
 ROOT = Path(__file__).parent
 PYTHONS = nox.project.python_versions(nox.project.load_toml(ROOT / "pyproject.toml"))
 FOR_TESTS = ("-e", ".[test]", "pip")  # A test installs a plugin, and uv's environments lack pip.
-DATA_LIBRARIES = ("pandas", "polars", "cattrs")  # Only slow tests need them, and two are large.
+DATA_LIBRARIES = ("pandas", "polars", "cattrs", "orjson")  # Only slow tests need them.
 SEEDS = 20
 FULL_SEEDS = 200
 

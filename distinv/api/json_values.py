@@ -118,9 +118,13 @@ def _field_sorter(kind: type) -> Callable[[Any], Any]:
 @cache
 def _record_names(kind: type) -> tuple[str, ...] | None:
     """Return the field names of a dataclass, an attrs class, a struct or a named tuple."""
+    attrs_names = _field_names(kind)
     if dataclasses.is_dataclass(kind):
-        return tuple(each.name for each in dataclasses.fields(kind))
-    return _field_names(kind) or getattr(kind, "__struct_fields__", getattr(kind, "_fields", None))
+        names = [each.name for each in dataclasses.fields(kind)]
+        if issubclass(kind, PlainData):  # A dataclass among its bases can hide the attrs fields.
+            names += [name for name in attrs_names or () if name not in names]
+        return tuple(names)
+    return attrs_names or getattr(kind, "__struct_fields__", getattr(kind, "_fields", None))
 
 
 @cache
