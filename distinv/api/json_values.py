@@ -16,7 +16,7 @@ import attrs
 
 from distinv import errors
 from distinv._util.plain_data import PlainData
-from distinv.api.cursors import encode_cursor
+from distinv.api.cursors import cursor_of, encode_cursor
 from distinv.errors import DistinvError
 from distinv.model import Page
 
@@ -65,7 +65,7 @@ def _encodable(value: Any) -> Any:
     kind: type = type(value)
     if isinstance(value, Page):
         items = _with_sorted_fields(value.items)
-        page = {"items": items, "next": encode_cursor(value.next), "as_of": value.as_of}
+        page = {"items": items, "next": encode_cursor(cursor_of(value.next)), "as_of": value.as_of}
         return page | {"archived_to": value.archived_to} if value.archived_to else page
     if kind in _SCALARS:
         return value

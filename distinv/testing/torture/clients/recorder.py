@@ -14,6 +14,7 @@ from attrs import define, field, frozen
 from distinv import sync
 from distinv.api import calls as builders
 from distinv.api.caller_warnings import collecting_warnings
+from distinv.api.cursors import cursor_of
 from distinv.client.client import InventoryClient
 from distinv.errors import (
     DistinvError,
@@ -150,7 +151,8 @@ class Recorder:
                 ]
                 for row in page
             ]
-            return {"outcome": "value", "entries": entries, "next": page.next}, page.as_of
+            cursor = cursor_of(page.next)
+            return {"outcome": "value", "entries": entries, "next": cursor}, page.as_of
 
         arguments = {"after": after, "limit": 1_000}
         return await self._record(named.name, "ledger", arguments, send)
