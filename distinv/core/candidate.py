@@ -359,12 +359,12 @@ class Candidate:
 
     def _give_up(self, reason: str) -> None:
         node = self._node
+        node.log_message(f"election abandoned: {reason}", node.campaigns.log_level)
         node.campaigns.failed += 1
         backoff = node.timing.campaign_backoff_us << min(node.campaigns.failed, 4)
         pause_us = node.random.randrange(backoff)
         if self._stage is not Stage.PRE_VOTE:
             node.campaigns.quiet_until = node.now + pause_us
-        node.log_message(f"election abandoned: {reason}")
         node.become_follower(None, node.leader_ballot, pause_us)
 
     def read(self, request_id: int) -> None:

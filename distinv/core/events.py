@@ -359,6 +359,8 @@ class Bootstrapped(_Value, frozen=True):
     """The cluster has been bootstrapped with this id, which every datagram carries from now on."""
 
     cluster_id: int
+    is_founder: bool = False
+    """Whether this server has created the cluster, alone or with others, and not joined it."""
 
 
 Nominator: TypeAlias = Literal["plugin", "watchdog", "handover"]

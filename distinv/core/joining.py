@@ -52,17 +52,17 @@ def start_cluster(node: Replica, proposal: VoterSet) -> None:
     names = ", ".join(voter.name for voter in proposal.voters)
     node.log_message(f"bootstrapped cluster {proposal.cluster_name!r} with voters {names}")
     node.append(make_entry(ORIGIN, NO_BALLOT, 0, EntryKind.VOTERS, encode_voters(proposal)))
-    finish_bootstrap(node, proposal.cluster_id)
+    finish_bootstrap(node, proposal.cluster_id, is_founder=True)
     node.commit = 1
     node.on_voters_changed()
     if isinstance(node.role, Follower) and node.leader is None:
         node.role.call_election()  # As far as this server knows, there has been no leader yet.
 
 
-def finish_bootstrap(node: Replica, cluster_id: int) -> None:
+def finish_bootstrap(node: Replica, cluster_id: int, *, is_founder: bool = False) -> None:
     node.bootstrap = None
     node.record(BootstrapRecord(None, ()))
-    node.emit(Bootstrapped(cluster_id))
+    node.emit(Bootstrapped(cluster_id, is_founder))
 
 
 def on_bootstrap_offer(node: Replica, source: NodeId, message: BootstrapOffer) -> None:

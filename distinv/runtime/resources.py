@@ -270,6 +270,7 @@ async def _open_on(plan: Plan, storage: Storage) -> Resources:
         machine.abandon()
         raise
     settings = plan.settings
+    settings.data_dir = str(plan.data_dir.absolute())
     settings.put_back_us = old_data.put_back_us(plan.data_dir)
     lost_journal_us = old_data.lost_journal_us(plan.data_dir)
     settings.journal_damage_us = max(settings.journal_damage_us, lost_journal_us)

@@ -21,6 +21,7 @@ from distinv.server.peers.discovery_watch import DiscoveryWatch
 from distinv.server.peers.dissolving import Dissolving
 from distinv.server.peers.namesakes import Namesakes
 from distinv.server.peers.server_list import ServerList
+from distinv.server.peers.voter_watch import VoterWatch
 from distinv.transport.api import Address
 from distinv.wire.codec import encode
 from distinv.wire.events import Incoming, Notice
@@ -57,6 +58,7 @@ class Announcer:
         self.server_list = ServerList(context, client_handler, now)
         self.hints = AddressHints(context, self.server_list)
         self._discovery_watch = DiscoveryWatch(context, self.server_list)
+        self._voter_watch = VoterWatch(context, self.server_list, now)
         self.copies = Copies(context, self.server_list)
         self.histories = Histories(context, client_handler)
         self.server_list.forked = self.histories.forked
@@ -107,6 +109,7 @@ class Announcer:
         self.key_users.update(now)
         self._client_handler.drop_idle_clients(now - self._timing.link_idle_us)
         self.server_list.refresh(now)
+        self._voter_watch.review(now)
 
     def reply_to_discover(self, incoming: Incoming, cluster_name: str, now: int) -> None:
         """Answer a client that is looking for a cluster with our name.

@@ -40,3 +40,29 @@ async def test_page_waits_only_once_after_a_start_during_an_outage():
             cluster.heal()
             await client.list_locations(timeout=30)
             assert (await call("GET", "/")).status == 200
+
+
+@pytest.mark.slow
+async def test_page_names_the_servers_to_restart_after_a_start_without_a_majority():
+    async with MemoryCluster(3) as cluster:
+        for server in cluster.servers[1:]:
+            await cluster.crash(server)
+        await anyio.sleep(5)
+        async with cluster.client() as client, LiveStock(client) as stock:
+            call = Caller(make_app(client, stock=stock))
+            assert b"Restart these servers: server-1, server-2." in (await call("GET", "/")).body
+            with anyio.fail_after(2):
+                await call("GET", "/")
+            await cluster.start(cluster.servers[1])
+            await client.put_item("MUG")
+            assert b"Restart these servers" not in (await call("GET", "/")).body
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("server_count", [3])
+async def test_open_page_names_the_servers_to_restart(shop):
+    await shop.text("/")
+    for server in shop.cluster.servers[1:]:
+        await shop.cluster.crash(server)
+    await anyio.sleep(10)
+    assert "Restart these servers: server-1, server-2." in await shop.text("/")
