@@ -14,7 +14,7 @@ from anyio.from_thread import start_blocking_portal
 
 from distinv.testing.processes import ServerProcesses
 
-EXPECTED_WARNINGS = ("the peer belongs to cluster", "the cluster '", "of 'RUNS-OUT' at")
+EXPECTED_WARNINGS = ("this server belongs to", "the cluster '", "of 'RUNS-OUT' at")
 """Fragments of warnings that are expected.
 
 A server from another test may still send to a port that a client of this run has been assigned.

@@ -125,3 +125,14 @@ def test_client_keeps_the_first_of_two_clusters() -> None:
     world.run_for(60 * SECOND)
     world.answer(world.query(b"1"))
     assert [server.node for server in world.client.servers] == [world.client.current_server]
+
+
+def test_client_warns_that_two_clusters_can_sell_the_same_goods() -> None:
+    world = World(2)
+    world.move_to_cluster(2, 88)
+    world.answer(world.query(b"0"))
+    (notice,) = world.client.traffic.take_notices()
+    assert notice.kind == "foreign_cluster"
+    assert "both can sell the same goods" in notice.detail
+    assert "0000000000000058" in notice.detail
+    assert "peer" not in notice.detail
