@@ -25,8 +25,9 @@ from distinv.client.open_calls import Completion
 from distinv.client.routing.connections import Connections
 from distinv.client.routing.servers import Dialed
 from distinv.client.session import ClientSession
+from distinv.client.stopping import name_stop_cause
 from distinv.config import SECOND
-from distinv.errors import DistinvError, Overloaded, PluginError
+from distinv.errors import DistinvError, Overloaded, PluginError, TimedOut
 from distinv.transport.api import Address, Datagram, Transport
 from distinv.transport.lent_socket import LentSocket, borrow_socket
 from distinv.wire.events import Notice
@@ -68,6 +69,8 @@ class ClientDriver:
         self._unsent: list[tuple[Address, bytes]] = []
         self.failure: Exception | None = None
         """The error that ended the loop, or None."""
+        self.stop_cause: str | None = None
+        """Why the driver has stopped, as a clause for error messages, or None while it runs."""
         self.left: DistinvError | None = None
         """Error describing the outcome of the most recently cancelled command."""
         self.warnings: dict[Notice, None] = {}
@@ -95,8 +98,28 @@ class ClientDriver:
 
     def stop(self) -> None:
         """Fail all pending calls. The owner of the task group cancels the tasks."""
+        self._deliver_completions()  # These calls have ended for reasons of their own.
+        self.stop_cause = self.stop_cause or self._why_stopping()
         self.session.traffic.end_all(monotonic_us())
+        for completion in self.session.completions:
+            # A poll that was cut short has no error, but would report healthy servers as down.
+            completion.error = self.explained(completion.error or TimedOut())
+            completion.value = None
         self._deliver_completions()
+
+    def _why_stopping(self) -> str:
+        if self.failure is not None:
+            return str(self.failure)
+        if self._group.cancel_scope.cancel_called:
+            return "the client was closed after one of its background tasks failed or was cancelled"
+        return "the client was closed"
+
+    def explained(self, error: DistinvError) -> DistinvError:
+        """Return the error of an unanswered call, with the cause if the driver has stopped."""
+        if self.stop_cause is not None:
+            name_stop_cause(error, self.stop_cause)
+            error.__cause__ = self.failure
+        return error
 
     def close(self) -> None:
         """Stop, and send `Goodbye` to the servers.
@@ -138,7 +161,9 @@ class ClientDriver:
             self._attempts[call] = attempt
         future = self._waiters[call] = self._new_future()
         self._begun += 1
-        if self._begun == 1:
+        if self.stop_cause is not None:
+            self.stop()  # No further turn would end the next step of an interrupted call.
+        elif self._begun == 1:
             self._alarm.ring()  # One wakeup covers all calls submitted before the next turn.
         elif self._begun == _CALLS_PER_TURN:
             with self._failing_calls_on_error():

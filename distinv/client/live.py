@@ -55,6 +55,7 @@ STALE_AFTER_S = 3.0
 
 Servers answer a watch at least once a second.
 """
+_CLIENT_ENDED = "the client of this LiveStock is closed or has failed"
 _RETRY_S = 1.0
 _PAUSE_S = 0.1
 """Pause between queries once the copy has caught up, so that each response covers more changes."""
@@ -207,6 +208,7 @@ class LiveStock(LiveReads, Lifecycle):
         self._current = False
         self._leader: int | None = None
         self._changed: anyio.Event | None = None
+        self._why_ended = _CLIENT_ENDED
         self._failure: Exception | None = None
         self._ended = False
         self._needs_claims = False
@@ -327,9 +329,7 @@ class LiveStock(LiveReads, Lifecycle):
         deadline = anyio.current_time() + seconds
         while self._error is None and (self._copy is None or self._copy.position < position):
             if self._ended:
-                raise self._failure or ConfigError(
-                    "the client of this LiveStock is closed or has failed"
-                )
+                raise self._failure or ConfigError(self._why_ended)
             progress = self._progress
             with anyio.CancelScope(deadline=deadline) as waiting:
                 await self._next_change()
@@ -363,7 +363,8 @@ class LiveStock(LiveReads, Lifecycle):
                 while True:
                     await self._keep_up(copy, watch)
                     await self._add_claims(copy, watch)
-            except (ConfigError, PluginError):
+            except (ConfigError, PluginError) as error:
+                self._why_ended = f"{_CLIENT_ENDED}: {error}"
                 self._ended = True
                 return
             except (HistoryMismatch, PermissionDenied, VersionMismatch) as error:

@@ -69,7 +69,7 @@ class WatchStarter:
             with anyio.move_on_after((deadline - monotonic_us()) / SECOND) as wait:
                 await self._turn.acquire()
             if wait.cancelled_caught:
-                raise driver.session.why_reads_wait()
+                raise driver.explained(driver.session.why_reads_wait())
             try:
                 if self.unstarted and not backend.is_closed:
                     await self.start(backend, deadline)
@@ -78,7 +78,7 @@ class WatchStarter:
         finally:
             self.waiting_commands -= 1
         if backend.is_closed or driver.failure is not None:
-            raise driver.session.why_reads_wait()
+            raise driver.explained(driver.session.why_reads_wait())
 
     async def start(self, backend: ClientBackend, deadline: int, linearizable: bool = True) -> int:
         """Start the watches, and return the highest seq among them. Raises Unavailable."""

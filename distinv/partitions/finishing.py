@@ -31,6 +31,7 @@ from msgspec.structs import replace
 
 from distinv._util.plain_data import PlainData
 from distinv.api import query_builders
+from distinv.client.stopping import with_stop_cause
 from distinv.client.window import run_in_window
 from distinv.errors import (
     DistinvError,
@@ -276,8 +277,9 @@ async def finish_all(
             return
         try:
             sold.append(await finish_reachable(requests.within(timeout_s), attempt, down))
-        except OutcomeUnknown:
-            errors.setdefault(first, Unavailable("a partition stopped responding; try again"))
+        except OutcomeUnknown as error:
+            silent = Unavailable("a partition stopped responding; try again")
+            errors.setdefault(first, with_stop_cause(silent, error))
         except DistinvError as error:
             errors.setdefault(first, error)
 

@@ -23,6 +23,7 @@ from msgspec.structs import replace
 from distinv._util.messages import FINISH_ADVICE, Message
 from distinv.api.calls import Call
 from distinv.api.values import last_reservation
+from distinv.client.stopping import stop_cause_of, with_stop_cause
 from distinv.errors import (
     DistinvError,
     IdempotencyKeyReused,
@@ -226,7 +227,8 @@ class PartitionedOrder:
             sold_at = await finishing.decide(requests, attempt)
         except DistinvError:
             if in_doubt:
-                raise self._unknown(attempt, "the order may or may not have been sold") from error
+                unknown = self._unknown(attempt, "the order may or may not have been sold")
+                raise with_stop_cause(unknown, error) from error
         else:
             if sold_at is not None:
                 with self._after_sale(attempt):
@@ -274,7 +276,8 @@ class PartitionedOrder:
         try:
             yield
         except DistinvError as error:
-            text = f"the order is sold, but not every partition has confirmed it ({error.code})"
+            cause = stop_cause_of(error) or error.code
+            text = f"the order is sold, but not every partition has confirmed it ({cause})"
             raise self._unknown(attempt, text) from error
 
     def _unknown(self, attempt: OrderAttempt, text: str) -> OutcomeUnknown:
@@ -296,7 +299,8 @@ def _before_decision() -> Iterator[None]:
     try:
         yield
     except OutcomeUnknown as error:
-        raise TimedOut("a partition did not respond in time, and nothing was sold") from error
+        cause = stop_cause_of(error) or "a partition did not respond in time"
+        raise TimedOut(f"{cause}, and nothing was sold") from error
 
 
 def _as_one(ships: Sequence[Ship]) -> Ship:

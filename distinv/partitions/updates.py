@@ -18,6 +18,7 @@ from hashlib import blake2b
 from secrets import token_hex
 
 from distinv._util.messages import Message, text_of
+from distinv.client.stopping import stop_cause_of
 from distinv.errors import DistinvError, IdempotencyKeyReused, InvalidRequest, OutcomeUnknown
 from distinv.inventory.protocol import commands as c
 from distinv.inventory.protocol.declarations import Across
@@ -87,7 +88,7 @@ async def update(
         if not applied and not may_be_applied:
             raise error  # No partition has changed, so the error is true for the whole command.
         cause = "no response" if isinstance(error, OutcomeUnknown) else text_of(error)
-        raise incomplete(key, applied, cause) from error
+        raise incomplete(key, applied, stop_cause_of(error) or cause) from error
     return merged(done.values()), key
 
 

@@ -17,6 +17,7 @@ from typing import NamedTuple, TypeAlias
 
 from distinv.client.driver import LOGGER
 from distinv.client.status import UNREACHABLE, ClusterStatus, KeyStatus, ServerStatus
+from distinv.client.stopping import stop_cause_of
 from distinv.errors import InvalidRequest, Unavailable
 from distinv.wire.key_file import key_print
 from distinv.wire.keyring import make_box
@@ -155,7 +156,9 @@ class KeyChange:
                 return answers
             try:
                 new_answers = await self._poll(partial(_build_request, step_for, missing))
-            except Unavailable:
+            except Unavailable as error:
+                if stop_cause_of(error):
+                    raise Unavailable(f"{error} Run the command again.") from error
                 names = ", ".join(missing.values())
                 raise Unavailable(f"{names} did not answer. Run the command again.") from None
             answers |= {answer.node: answer for answer in new_answers}
