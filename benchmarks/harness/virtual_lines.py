@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from random import Random
 from statistics import median
 
@@ -16,13 +15,13 @@ from distinv.wire.link import NEVER
 MS = 1_000
 SECOND = 1_000_000
 MESSAGE_BYTES = 100_000
-_HEADER_BYTES = 28
+HEADER_BYTES = 28
 _JITTER_LASTS_US = 20 * MS
 
 
 @frozen(kw_only=True)
 class Line:
-    mbit: int
+    mbit: float
     round_trip_ms: float
     buffer_ms: int = 200
     jitter_ms: int = 0
@@ -55,14 +54,17 @@ class Outcome:
     """The bytes that reached the receiver, as a multiple of the messages' size."""
     queue_ms: float
     """The median time that the sender's packets waited in the line's buffer."""
+    dropped_bytes: int
+    """The sender's bytes that found the buffer full."""
 
 
-class _Direction:
+class Direction:
     def __init__(self, line: Line, random: Random) -> None:
         self.step_at = NEVER
         self.carried_bytes = 0
+        self.dropped_bytes = 0
         self.waits_us: list[int] = []
-        self._line = line
+        self.line = line
         self._random = random
         self._free_at = 0
         self._last_arrival = 0
@@ -71,8 +73,9 @@ class _Direction:
 
     def carry(self, size_bytes: int, now: int) -> int | None:
         """Return the time at which a packet arrives, or None if it is dropped."""
-        line = self._line
+        line = self.line
         if self._free_at - now > line.buffer_ms * MS:
+            self.dropped_bytes += size_bytes
             return None
         if self._random.randrange(100) < line.loss_percent:
             return None
@@ -81,7 +84,7 @@ class _Direction:
             self._jitter_ends_at = now + _JITTER_LASTS_US
         self.carried_bytes += size_bytes
         self.waits_us.append(max(0, self._free_at - now))
-        self._free_at = max(self._free_at, now) + 8 * size_bytes // line.mbit
+        self._free_at = max(self._free_at, now) + int(8 * size_bytes / line.mbit)
         round_trip_ms = line.round_trip_ms
         if line.earlier_round_trip_ms and now < self.step_at:
             round_trip_ms = line.earlier_round_trip_ms
@@ -116,12 +119,12 @@ def transfer(line: Line, *, messages: int, seed: int) -> Outcome:
     sender = _Host(network, 1)
     receiver = _Host(network, 2)
     random = Random(seed)
-    forward = _Direction(line, random)
-    backward = _Direction(line, random)
+    forward = Direction(line, random)
+    backward = Direction(line, random)
 
     def cross(source: Address, destination: Address, data: bytes) -> bool:
         direction = forward if source == sender.address else backward
-        arrives_at = direction.carry(len(data) + _HEADER_BYTES, network.now)
+        arrives_at = direction.carry(len(data) + HEADER_BYTES, network.now)
         if arrives_at is not None:
             network.at(arrives_at, network.deliver, source, destination, data)
         return False
@@ -142,6 +145,7 @@ def transfer(line: Line, *, messages: int, seed: int) -> Outcome:
         seconds=(network.now - began) / SECOND,
         times_carried=forward.carried_bytes / (messages * MESSAGE_BYTES),
         queue_ms=median(forward.waits_us) / MS,
+        dropped_bytes=forward.dropped_bytes,
     )
 
 
@@ -151,7 +155,3 @@ def time_all_lines() -> dict[str, list[float]]:
         name: [transfer(line, messages=20, seed=seed).seconds for seed in (1, 2, 3)]
         for name, line in LINES.items()
     }
-
-
-if __name__ == "__main__":
-    print(json.dumps(time_all_lines()))

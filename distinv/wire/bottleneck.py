@@ -3,13 +3,13 @@
 A full window occupies a line of 1 Mbit/s for two seconds. Heartbeats and replies would wait behind
 it, or find the line's buffer full. Two rules prevent that, and the lower limit applies:
 
-- In a deep buffer, the round trip grows, and `bbr` sets a limit.
+- In a deep buffer, the round trip grows, and `delay_window` sets a limit.
 - A shallow buffer overflows first. A limit is set if far more is retransmitted than delivered.
 """
 
 from __future__ import annotations
 
-from distinv.wire.bbr import FLOOR_BYTES, UNLIMITED, Bbr, SendState
+from distinv.wire.delay_window import FLOOR_BYTES, UNLIMITED, DelayWindow, SendState
 
 _CUT_DIVISOR = 8
 """An overflow divides the window by this."""
@@ -26,7 +26,7 @@ class Bottleneck:
 
     def __init__(self, ceiling_bytes: int) -> None:
         self.limit_bytes = UNLIMITED
-        self.bbr = Bbr()
+        self.delay_window = DelayWindow()
         self._ceiling_bytes = ceiling_bytes
         self._overflow_limit_bytes = UNLIMITED
         self._lossy_bytes = 0
@@ -42,7 +42,7 @@ class Bottleneck:
         self, sent: SendState, *, acked_bytes: int, flight_bytes: int, is_repair: bool, now: int
     ) -> None:
         """Adjust the limit. `is_repair` means that the bytes waited for a retransmission."""
-        self.bbr.on_ack(
+        self.delay_window.on_ack(
             sent, acked_bytes=acked_bytes, flight_bytes=flight_bytes, is_repair=is_repair, now=now
         )
         used_bytes = acked_bytes + flight_bytes
@@ -55,6 +55,11 @@ class Bottleneck:
             growth_divisor = _LOSSY_GROWTH_DIVISOR if self._lossy_bytes else _GROWTH_DIVISOR
             limit_bytes += acked_bytes // growth_divisor
         self._set_overflow_limit(limit_bytes)
+
+    def on_window_lost(self) -> None:
+        """Adjust the limit when the receiver lacks most of the segments in flight."""
+        self.delay_window.on_window_lost()
+        self.limit_bytes = min(self.limit_bytes, self.delay_window.window_bytes)
 
     def on_requested(self, size_bytes: int, flight_bytes: int) -> None:
         """Count a segment that the receiver lacks although it has been retransmitted."""
@@ -70,4 +75,4 @@ class Bottleneck:
         if limit_bytes >= self._ceiling_bytes:
             limit_bytes = UNLIMITED
         self._overflow_limit_bytes = max(FLOOR_BYTES, limit_bytes)
-        self.limit_bytes = min(self._overflow_limit_bytes, self.bbr.window_bytes)
+        self.limit_bytes = min(self._overflow_limit_bytes, self.delay_window.window_bytes)

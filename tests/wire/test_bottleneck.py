@@ -3,9 +3,10 @@
 import pytest
 from lossy_network import SECOND, Faults, Network, pair
 
+from benchmarks.harness.virtual_lines import MESSAGE_BYTES, Line, transfer
 from distinv.transport.api import Address
-from distinv.wire.bbr import UNLIMITED
 from distinv.wire.bottleneck import Bottleneck
+from distinv.wire.delay_window import UNLIMITED
 
 
 def test_overflow_sets_a_limit_that_grows_until_it_ends() -> None:
@@ -14,7 +15,7 @@ def test_overflow_sets_a_limit_that_grows_until_it_ends() -> None:
     assert bottleneck.limit_bytes == UNLIMITED
     bottleneck.on_requested(1, 80_000)
     assert bottleneck.limit_bytes == 10_000
-    sent = bottleneck.bbr.on_send(0, is_app_limited=False)
+    sent = bottleneck.delay_window.on_send(0, is_app_limited=False)
     bottleneck.on_ack(sent, acked_bytes=8_000, flight_bytes=0, is_repair=True, now=1)
     assert bottleneck.limit_bytes == 11_000
     bottleneck.on_ack(sent, acked_bytes=400_000, flight_bytes=0, is_repair=False, now=2)
@@ -54,6 +55,11 @@ def test_link_does_not_flood_a_slow_line(outage_us: int) -> None:
     assert a.endpoint.is_delivering(b.id, up_at)
     assert not a.endpoint.is_delivering(b.id, network.now)
     assert not a.endpoint.is_delivering(99, 0)
+
+
+def test_first_window_overflows_a_shallow_buffer_only_once() -> None:
+    line = Line(mbit=1, round_trip_ms=100, buffer_ms=100)
+    assert transfer(line, messages=2, seed=1).dropped_bytes < 1.25 * 2 * MESSAGE_BYTES
 
 
 @pytest.mark.slow

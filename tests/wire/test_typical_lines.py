@@ -3,6 +3,7 @@
 import pytest
 
 from benchmarks.failures.lines import RATIO_MAX
+from benchmarks.harness.busy_lines import BUSY_LINES, sell_during
 from benchmarks.harness.virtual_lines import LINES, Line, transfer
 
 BEST_SECONDS = {
@@ -17,6 +18,12 @@ BEST_SECONDS = {
     "slow branch": 19.19,
 }
 """Virtual time for 2 MB with the faster of 0.7.0 and 0.8.0, from `benchmarks.failures.lines`."""
+CALL_SECONDS_MAX = {
+    "the line slows down": 0.5,
+    "the rate swings": 0.5,
+    "three workers load LiveStock": 0.6,
+    "four screens follow an import": 1.7,
+}
 
 
 @pytest.mark.slow
@@ -25,6 +32,14 @@ def test_bulk_transfer_is_not_throttled(name: str) -> None:
     outcome = transfer(LINES[name], messages=20, seed=1)
     assert outcome.seconds <= RATIO_MAX * BEST_SECONDS[name]
     assert outcome.times_carried < 1.4
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", BUSY_LINES)
+def test_transfers_leave_room_for_sales(name: str) -> None:
+    outcome = sell_during(BUSY_LINES[name])
+    assert outcome.failed_calls == 0
+    assert outcome.call_seconds < CALL_SECONDS_MAX[name]
 
 
 def test_short_transfer_does_not_flood_a_shallow_buffer() -> None:

@@ -4,7 +4,7 @@ from collections import deque
 
 import pytest
 
-from distinv.wire.bbr import UNLIMITED, Bbr
+from distinv.wire.delay_window import UNLIMITED, DelayWindow
 
 MS = 1_000
 SEGMENT_BYTES = 1_000
@@ -14,7 +14,7 @@ class Path:
     """A sender with endless data, on a line whose bandwidth-delay product is 20,000 bytes."""
 
     def __init__(self, *, full_window_bytes: int = 100_000) -> None:
-        self.bbr = Bbr()
+        self.window = DelayWindow()
         self.full_window_bytes = full_window_bytes
         self.segment_us = 10 * MS
         self.rtt_us = 200 * MS
@@ -31,7 +31,7 @@ class Path:
         while self.now < end:
             self._fill_window()
             self._acknowledge()
-            windows.append(self.bbr.window_bytes)
+            windows.append(self.window.window_bytes)
         return windows
 
     def end_transfer(self) -> None:
@@ -40,16 +40,16 @@ class Path:
 
     def _fill_window(self) -> None:
         if not self._flight:
-            self.bbr.restart(self.now)
-        window_bytes = min(self.full_window_bytes, self.bbr.window_bytes)
+            self.window.restart()
+        window_bytes = min(self.full_window_bytes, self.window.window_bytes)
         while len(self._flight) < window_bytes // SEGMENT_BYTES:
             self._last_ack_at = max(self._last_ack_at + self.segment_us, self.now + self.rtt_us)
-            sent = self.bbr.on_send(self.now, is_app_limited=self.is_app_limited)
+            sent = self.window.on_send(self.now, is_app_limited=self.is_app_limited)
             self._flight.append((self._last_ack_at, sent))
 
     def _acknowledge(self) -> None:
         self.now, sent = self._flight.popleft()
-        self.bbr.on_ack(
+        self.window.on_ack(
             sent,
             acked_bytes=SEGMENT_BYTES,
             flight_bytes=len(self._flight) * SEGMENT_BYTES,
@@ -61,9 +61,7 @@ class Path:
 def test_own_queue_never_counts_as_the_delay_of_the_path() -> None:
     path = Path()
     path.run(10)
-    windows = path.run(20)
-    assert max(windows) == 30_000 + SEGMENT_BYTES
-    assert min(windows) == 15_000  # ProbeRTT
+    assert all(20_000 <= window <= 35_000 for window in path.run(20))
 
 
 def test_window_that_nearly_fits_gets_no_limit() -> None:
@@ -87,37 +85,53 @@ def test_delay_of_light_traffic_sets_no_limit() -> None:
     assert set(path.run(3)) == {UNLIMITED}
 
 
-def test_window_follows_a_longer_route_during_a_transfer() -> None:
+@pytest.mark.parametrize("is_new_transfer", [False, True])
+def test_window_follows_a_longer_route(is_new_transfer: bool) -> None:
     path = Path()
     path.run(10)
+    if is_new_transfer:
+        path.end_transfer()
     path.rtt_us = 600 * MS
-    assert max(path.run(5)) == 91_000
+    assert 60_000 <= path.run(3)[-1] <= 85_000
 
 
-def test_new_transfer_follows_a_longer_route_at_once() -> None:
-    path = Path()
-    path.run(10)
-    path.end_transfer()
-    path.rtt_us = 600 * MS
-    assert path.run(0.1) == [91_000]
-
-
-@pytest.mark.parametrize(
-    ("segment_us", "window_bytes"), [(5 * MS, 60_000), (20 * MS, 15_000), (50 * MS, 12_000)]
-)
-def test_window_follows_the_bandwidth(segment_us: int, window_bytes: int) -> None:
-    """On the slowest line, even the smallest window has a round trip of 400 ms."""
+@pytest.mark.parametrize("segment_us", [5 * MS, 20 * MS, 50 * MS])
+def test_window_soon_fills_a_changed_line_with_a_short_queue(segment_us: int) -> None:
     path = Path()
     path.run(10)
     path.segment_us = segment_us
-    path.run(30)
-    assert window_bytes <= max(path.run(4)) <= 1.5 * window_bytes
+    path.run(4)
+    for window_bytes in path.run(4):
+        queue_us = window_bytes // SEGMENT_BYTES * segment_us - path.rtt_us
+        assert 0 <= queue_us <= 250 * MS
+
+
+def test_slowest_line_keeps_room_for_a_few_segments() -> None:
+    path = Path()
+    path.segment_us = 500 * MS
+    assert min(path.run(100)) == 4_096
+
+
+@pytest.mark.parametrize(("seconds", "has_queue"), [(0.25, False), (0.35, True)])
+def test_lost_window_sets_a_limit_only_behind_a_queue(seconds: float, has_queue: bool) -> None:
+    path = Path()
+    assert path.run(seconds)[-1] == UNLIMITED
+    path.window.on_window_lost()
+    assert (path.window.window_bytes < UNLIMITED) == has_queue
+
+
+def test_repair_behind_a_queue_sets_a_limit_only_if_it_costs_time() -> None:
+    path = Path()
+    path.run(0.35)
+    path.is_repair = True
+    assert path.run(0.05)[-1] == UNLIMITED
+    assert path.run(0.1)[-1] <= 30_000
 
 
 @pytest.mark.parametrize("reason", ["is_app_limited", "is_repair"])
-def test_unused_window_does_not_lower_the_bandwidth(reason: str) -> None:
+def test_unused_window_neither_shrinks_nor_grows(reason: str) -> None:
     path = Path()
     path.run(10)
     setattr(path, reason, True)
     path.full_window_bytes = 5_000
-    assert path.run(10)[-1] >= 30_000
+    assert all(30_000 <= window <= 35_000 for window in path.run(10))
