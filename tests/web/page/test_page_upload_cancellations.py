@@ -51,7 +51,9 @@ async def count(client):
     await client.set_on_hand("MUG", await mugs(client), force=True, reason="count")
 
 
-@pytest.mark.parametrize(("label", "left"), [("the units back, because", 10), ("counts include these", 4)])
+@pytest.mark.parametrize(
+    ("label", "left"), [("the units back, because", 10), ("counts include these", 4)]
+)
 async def test_counted_cancellation_needs_an_answer_which_is_saved(tab, client, label, left):
     await sell(tab)
     await sell(tab, 2)
