@@ -13,19 +13,21 @@ LINE = {"sku": "MUG", "quantity": 2, "location": None}
 WITHOUT_PRICE = {"Line", "WithMethod", "WithEmptySlots", "WithUnsetField"}
 
 NATIVE = "Line", "WithEmptySlots", "WithField", "BelowMethod", "Dataclass", "DataclassWithoutSlots"
-LIKE_DATACLASSES = (*NATIVE, "WithMethod", "WithoutSlots", "BelowDataclass")
+WITH_MIXIN = "WithMixin", "BelowMixin", "WithMixinAndSlots", "DataclassWithMixin"
+LIKE_DATACLASSES = (*NATIVE, *WITH_MIXIN, "WithMethod", "WithoutSlots", "BelowDataclass")
 ONLY_ATTRS = (
     "WithConverter",
     "WithConverterWithoutSlots",
     "WithConverterAndEmptySlots",
+    "WithMixinAndConverter",
     "WithAlias",
     "WithoutType",
 )
 SUPPORTED = {
     "orjson": NATIVE,
-    "orjson+to_json": (*LIKE_DATACLASSES, *ONLY_ATTRS, "BelowConverter", "WithMixin"),
+    "orjson+to_json": (*LIKE_DATACLASSES, *ONLY_ATTRS, "BelowConverter"),
     "orjson+msgspec": (*LIKE_DATACLASSES, *ONLY_ATTRS, "WithUnsetField"),
-    "json+to_json": (*LIKE_DATACLASSES, *ONLY_ATTRS, "BelowConverter", "WithMixin"),
+    "json+to_json": (*LIKE_DATACLASSES, *ONLY_ATTRS, "BelowConverter"),
     "msgspec": (*LIKE_DATACLASSES, *ONLY_ATTRS, "WithUnsetField"),
     "cattrs": (*LIKE_DATACLASSES, *ONLY_ATTRS, "BelowConverter"),
     "pydantic": LIKE_DATACLASSES,

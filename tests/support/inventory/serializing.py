@@ -85,6 +85,25 @@ class WithMixin(Mixin, Line):
     price: int = 5
 
 
+class BelowMixin(WithMixin):
+    pass
+
+
+@attrs.frozen
+class WithMixinAndSlots(Mixin, Line):
+    price: int = 5
+
+
+@attrs.frozen
+class WithMixinAndConverter(Mixin, Line):
+    price: int = attrs.field(default="5", converter=int)
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class DataclassWithMixin(Mixin, Line):
+    price: int = 5
+
+
 @attrs.frozen
 class WithConverterAndEmptySlots(Line):
     __slots__ = ()
