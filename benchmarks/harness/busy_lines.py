@@ -9,6 +9,7 @@ from functools import partial
 from random import Random
 from statistics import mean
 from typing import Any
+from unittest.mock import patch
 
 import anyio
 from attrs import frozen
@@ -188,6 +189,8 @@ async def _follow_import(office: InventoryClient, screens: list[LiveStock], item
         await screen.wait(seq, timeout=_TRANSFER_S)
 
 
-def sell_during(case: BusyLine) -> Outcome:
+def sell_during(case: BusyLine, *, seed: int = 1) -> Outcome:
+    """Run a case. The seed determines all ids and the jitter of all timers."""
     backend, options = jumping_clock("asyncio")
-    return anyio.run(_run, case, backend=backend, backend_options=options)
+    with patch("os.urandom", Random(seed).randbytes):
+        return anyio.run(_run, case, backend=backend, backend_options=options)
