@@ -6,6 +6,8 @@
   BBR's ProbeRTT. The round trip that remains is the new delay.
 - If that helped, the pace at which the queue drained is the new rate. If not, the cause was a
   longer route or somebody's upload, and the rate stays.
+- A slightly longer route is never late, but uses up the allowance, so the window cannot grow. The
+  link therefore also drains after seconds of that, and adopts the delay only if nothing drained.
 
 Links that share a line see the same queue, so they drain together and find the true delay.
 
@@ -32,6 +34,8 @@ _PATIENCE_US = 200_000
 """Round trips must be late for this long plus the delay. Jitter and a single burst are shorter."""
 _FIRST_PATIENCE_US = 20_000
 """The first window is large, and should not be sent twice."""
+_STANDSTILL_TARGETS = 40
+"""A window that cannot grow for this many target round trips has its delay checked."""
 _FIRST_DELAY_US = 200_000
 """A longer first round trip may include other links' queue, so only draining can confirm it."""
 _GROWTH = 0.5
@@ -61,6 +65,10 @@ class DelayWindow:
         """The delivery rate during that round trip."""
         self._late_since: int | None = None
         self._draining_since: int | None = None
+        self._standstill_since: int | None = None
+        """Since when all round trips under load have used most of the allowance."""
+        self._refilled_at = 0
+        """Segments sent earlier met a queue that was only drained for a check."""
 
     def restart(self) -> None:
         """Begin a transfer on an idle line."""
@@ -84,13 +92,15 @@ class DelayWindow:
             if self._has_queue() and rtt_us > self._last_rtt_us + self._allowance_us():
                 self._take_overflow()
         elif self._draining_since is not None and sent.sent_at >= self._draining_since:
-            self._finish_draining(rtt_us)
+            self._finish_draining(rtt_us, now)
         elif not sent.is_app_limited or used_bytes + flight_bytes > 2 * FLOOR_BYTES:
             self._last_rtt_us = rtt_us
             self._last_rate = max(used_bytes * SECOND // rtt_us, 1)
             if self._draining_since is None:
                 self._watch_queue(rtt_us - self._delay_us, now)
-        if self._draining_since is None and 2 * used_bytes > self.window_bytes:
+                self._watch_standstill(now)
+        is_drained = self._draining_since is not None or sent.sent_at < self._refilled_at
+        if not is_drained and 2 * used_bytes > self.window_bytes:
             self._grow(acked_bytes, rtt_us)
         self._update_window()
 
@@ -125,11 +135,26 @@ class DelayWindow:
         elif now - self._late_since > patience_us:
             self._draining_since = now
 
-    def _finish_draining(self, rtt_us: int) -> None:
-        has_helped = rtt_us < self._last_rtt_us - self._allowance_us()
-        if has_helped or not self._rate:
-            self._rate = self._last_rate
-        self._delay_us = rtt_us
+    def _watch_standstill(self, now: int) -> None:
+        can_grow = self._last_rtt_us < self._target_us() - self._allowance_us() // 4
+        if not self._rate or can_grow or self._late_since is not None:
+            self._standstill_since = None
+        elif self._standstill_since is None:
+            self._standstill_since = now
+        elif now - self._standstill_since > _STANDSTILL_TARGETS * self._target_us():
+            self._draining_since = now
+
+    def _finish_draining(self, rtt_us: int, now: int) -> None:
+        drained_us = self._last_rtt_us - rtt_us
+        if self._standstill_since is None:
+            if drained_us > self._allowance_us() or not self._rate:
+                self._rate = self._last_rate
+            self._delay_us = rtt_us
+        elif drained_us < self._allowance_us() // 10:
+            self._delay_us = rtt_us
+        else:
+            self._refilled_at = now + self._target_us()
+        self._standstill_since = None
         self._draining_since = None
         self._late_since = None
 
@@ -139,7 +164,9 @@ class DelayWindow:
         self._rate += int(_GROWTH * unused * acked_bytes * SECOND / target_us)
 
     def _update_window(self) -> None:
-        if self._draining_since is not None:
+        if self._draining_since is not None and self._standstill_since is not None:
+            self.window_bytes = _window_for(self._rate, self._delay_us)  # The line stays busy.
+        elif self._draining_since is not None:
             self.window_bytes = _window_for(self._last_rate, self._allowance_us())
         elif self._rate:
             self.window_bytes = _window_for(self._rate, self._target_us())

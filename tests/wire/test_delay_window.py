@@ -106,6 +106,15 @@ def test_window_soon_fills_a_changed_line_with_a_short_queue(segment_us: int) ->
         assert 0 <= queue_us <= 250 * MS
 
 
+@pytest.mark.parametrize("rtt_us", [299 * MS, 320 * MS, 440 * MS])
+def test_window_grows_on_a_faster_but_slightly_longer_route(rtt_us: int) -> None:
+    path = Path()
+    path.run(10)
+    path.segment_us = 2 * MS
+    path.rtt_us = rtt_us
+    assert path.run(18)[-1] >= path.full_window_bytes
+
+
 def test_slowest_line_keeps_room_for_a_few_segments() -> None:
     path = Path()
     path.segment_us = 500 * MS
