@@ -87,8 +87,6 @@ class DepartureCheck:
         """The answer that this check has added to the run's options."""
         self.subtracted: dict[Answer, dict[str, Decimal]] = {}
         """The amount by unit that each answer subtracts, if a count affects the file."""
-        self.has_passed = False
-        """Whether `compare` has let the run continue."""
         self._unreadable: Message | None = None
         """The problem of a file whose only dates cannot be read."""
         self._readings: list[_Reading] = []
@@ -202,7 +200,6 @@ class DepartureCheck:
         if self.is_open and not dry_run:  # A count has been entered since the preview.
             assert self.question is not None
             raise asking(self.question)
-        self.has_passed = True
 
     def _add_up(
         self, movements: Movements, counts: Mapping[Key, LatestCount], unit_of: UnitOf

@@ -6,7 +6,9 @@ import pytest
 from support.web.asgi_shop import running_page
 from support.web.tab import Tab
 
+from distinv import Unavailable
 from distinv.testing import MemoryCluster, jumping_clock
+from distinv.web.page import upload_steps
 
 pytestmark = [pytest.mark.anyio, pytest.mark.slow]
 
@@ -71,6 +73,22 @@ async def test_count_between_preview_and_booking_brings_up_the_question(tab, cli
     await tab.upload(order("cancelled"), "orders")
     await count(client)
     await tab.press("Book the file")
+    await choose(tab, "the units back, because")
+    await tab.press("Book the file")
+    assert await mugs(client) == 10
+
+
+async def test_outage_does_not_skip_the_question(tab, client, monkeypatch):
+    async def fail(*arguments):
+        raise Unavailable("No quorum.")
+
+    await sell(tab)
+    await tab.upload(order("cancelled"), "orders")
+    await count(client)
+    with monkeypatch.context() as patch:
+        patch.setattr(upload_steps, "import_file", fail)
+        await tab.press("Book the file")
+    await tab.press("Continue booking")
     await choose(tab, "the units back, because")
     await tab.press("Book the file")
     assert await mugs(client) == 10
