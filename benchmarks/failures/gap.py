@@ -1,14 +1,14 @@
-"""Measures how long writes stall when the leader is killed and when it rejoins.
+"""Measures how long writes stall when the leader is killed, falls silent, or rejoins.
 
-distinv and etcd take turns. Under write load, the leader is killed with SIGKILL and is restarted
-once responses resume.
+The systems take turns. Under write load, the leader is killed with SIGKILL or frozen with SIGSTOP,
+and is restarted once responses resume. etcd runs with its default timeouts, and with distinv's.
 """
 
 from __future__ import annotations
 
 import argparse
 import time
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -17,36 +17,53 @@ from typing import Any
 import anyio
 from attrs import frozen
 
-from benchmarks.harness.figures import longest_gap_ms, quantile, show_figures, summary
+from benchmarks.harness.figures import longest_gap_ms, show_figures, summary
 from benchmarks.harness.turns import first_of
-from benchmarks.peers.api import KillableServers, Load
+from benchmarks.peers.api import KillableServers, Load, Peer
+from benchmarks.peers.etcd import Etcd
+from benchmarks.peers.ours import Distinv
 from benchmarks.peers.programs import until
 from benchmarks.throughput.compare import chosen
 
 WRITERS = 8
-KILLABLE = ("distinv", "etcd")
+FAULTS = {"killed": "the process is killed", "silent": "the leader falls silent"}
+LABELS = {"distinv": "distinv", "etcd-equal": "etcd, equal timeouts", "etcd": "etcd, defaults"}
+EQUAL_TIMEOUTS = ("--heartbeat-interval=50", "--election-timeout=300")
+"""distinv's default `heartbeat_us` and `suspect_floor_us`, as flags for etcd."""
+RETRY_MS = 50
+"""etcd's callers retry this soon, so that their own timeout adds little to the pause."""
 QUIET_S = 0.5
 """Period of normal service before and after each event, which keeps the events independent."""
 IN_FLIGHT_S = 0.02
 """Time after a kill during which responses sent before it may still arrive."""
-STEP_S = 0.05
-"""Bucket width of the timeline. A final partial bucket is dropped."""
 
 
 @frozen
-class Kill:
-    killed_ms: float
-    """Longest time without a response around the kill."""
+class Failover:
+    failed_ms: float
+    """Longest time without a response around the leader's failure."""
     returned_ms: float
-    """Longest time without a response while the killed server restarted and caught up."""
-    per_s: Sequence[float]
-    """Response rate per bucket, from `QUIET_S` before the kill until the server has rejoined."""
+    """Longest time without a response while the failed server restarted and caught up."""
+
+
+@frozen
+class Round:
+    killed: Failover
+    silent: Failover
+
+
+def contenders(options: argparse.Namespace) -> list[Peer]:
+    peers: list[Peer] = [Distinv()]
+    if any(peer.name == "etcd" for peer in chosen(options)):
+        peers.append(Etcd("etcd-equal", flags=EQUAL_TIMEOUTS, retry_ms=RETRY_MS))
+        peers.append(Etcd(retry_ms=RETRY_MS))
+    return peers
 
 
 async def measure(options: argparse.Namespace) -> dict[str, Any]:
-    peers = [peer for peer in chosen(options) if peer.name in KILLABLE]
+    peers = contenders(options)
     absent = {peer.name: reason for peer in peers if (reason := peer.missing())}
-    kills: dict[str, list[Kill]] = {}
+    rounds: dict[str, list[Round]] = {}
     async with AsyncExitStack() as stack:
         running: dict[str, Any] = {}
         for peer in peers:
@@ -57,28 +74,35 @@ async def measure(options: argparse.Namespace) -> dict[str, Any]:
         for _ in range(options.kills):
             for name, servers in list(running.items()):
                 try:
-                    kills.setdefault(name, []).append(await kill(servers))
+                    rounds.setdefault(name, []).append(await run_round(servers))
                 except Exception as error:  # Each peer's client has its own exception types.
                     if name == "distinv":
                         raise
                     del running[name]
-                    absent[name] = f"failed after {len(kills.pop(name))} kills: {first_of(error)}"
+                    absent[name] = f"failed after {len(rounds.pop(name))} rounds: {first_of(error)}"
     return {
         "write_gap_ms": {
             "kills": options.kills,
             "absent": absent,
-            "peers": {name: summarize(each) for name, each in kills.items()},
+            "peers": {name: summarize(each) for name, each in rounds.items()},
         }
     }
 
 
-async def kill(servers: KillableServers) -> Kill:
-    """Kill the leader once under load, then restart it."""
+async def run_round(servers: KillableServers) -> Round:
+    return Round(
+        killed=await fail_over(servers, servers.kill_leader),
+        silent=await fail_over(servers, servers.pause_leader),
+    )
+
+
+async def fail_over(servers: KillableServers, fault: Callable[[], Awaitable[None]]) -> Failover:
+    """Make the leader fail once under load, then restart it."""
     async with servers.load("updates", WRITERS) as load:
         await wait_for_response(load, time.time())
         began = time.time()
         await anyio.sleep(QUIET_S)
-        await servers.kill_leader()
+        await fault()
         gone = time.time()
         await wait_for_response(load, gone + IN_FLIGHT_S)
         await anyio.sleep(QUIET_S)
@@ -87,10 +111,9 @@ async def kill(servers: KillableServers) -> Kill:
         await anyio.sleep(QUIET_S)
         end = time.time()
     times = [at for at, _ in load.responses()]
-    return Kill(
-        longest_gap_ms(times, began, restarted),
-        longest_gap_ms(times, restarted, end),
-        steps(times, gone - QUIET_S, end),
+    return Failover(
+        failed_ms=longest_gap_ms(times, began, restarted),
+        returned_ms=longest_gap_ms(times, restarted, end),
     )
 
 
@@ -101,22 +124,11 @@ async def wait_for_response(load: Load, moment: float) -> None:
     await until(answered, "no update succeeded")
 
 
-def steps(times: Sequence[float], begin: float, end: float) -> list[float]:
-    """Return the responses per second in each bucket between `begin` and `end`."""
-    counts = [0] * (int((end - begin) / STEP_S) + 1)
-    for at in times:
-        if begin <= at < end:
-            counts[int((at - begin) / STEP_S)] += 1
-    return [round(count / STEP_S) for count in counts[:-1]]
-
-
-def summarize(kills: Sequence[Kill]) -> dict[str, Any]:
-    gaps = [each.killed_ms for each in kills]
-    usual = sorted(kills, key=lambda each: each.killed_ms)[len(kills) // 2]
+def summarize(rounds: Sequence[Round]) -> dict[str, Any]:
     return {
-        "killed": summary(gaps) | {"p99": round(quantile(gaps, 0.99), 2)},
-        "returned": summary([each.returned_ms for each in kills]),
-        "usual": {"begins_s": -QUIET_S, "step_s": STEP_S, "per_s": usual.per_s},
+        "killed": summary([each.killed.failed_ms for each in rounds]),
+        "silent": summary([each.silent.failed_ms for each in rounds]),
+        "returned": summary([each.killed.returned_ms for each in rounds]),
     }
 
 
@@ -128,11 +140,13 @@ def show(found: dict[str, Any]) -> None:
     data = found["write_gap_ms"]
     print(
         f"Longest time without a completed write, in ms. {WRITERS} writers; median (min-max) of "
-        f"{data['kills']} leader kills.\n"
+        f"{data['kills']} rounds.\n"
     )
-    print(f"{'':<12}{'leader killed':>24}{'p99':>8}{'server rejoins':>24}")
-    for name, gaps in data["peers"].items():
-        killed, returned = show_figures(gaps["killed"]), show_figures(gaps["returned"])
-        print(f"{name:<12}{killed:>24}{gaps['killed']['p99']:>8,.0f}{returned:>24}")
+    peers = data["peers"]
+    print(" " * 26 + "".join(f"{LABELS[name]:>24}" for name in peers))
+    for event, label in (FAULTS | {"returned": "the killed server rejoins"}).items():
+        if event in peers["distinv"]:
+            cells = [f"{show_figures(gaps[event]):>24}" for gaps in peers.values()]
+            print(f"{label:<26}" + "".join(cells))
     for name, reason in data["absent"].items():
         print(f"skipped {name}: {reason}")

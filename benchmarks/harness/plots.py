@@ -14,7 +14,7 @@ import matplotlib.pyplot as plt
 from matplotlib.axes import Axes
 from matplotlib.ticker import FuncFormatter, NullFormatter
 
-from benchmarks.failures.gap import WRITERS
+from benchmarks.failures.gap import FAULTS, LABELS, WRITERS
 from benchmarks.harness import sync_delay
 from benchmarks.harness.turns import QUANTILES
 from benchmarks.throughput.compare import READERS
@@ -29,6 +29,7 @@ COLORS = {
     "postgresql-early": "#9dbcd4",
     "floor": "#6c757d",
     "etcd": "#1d4e89",
+    "etcd-equal": "#74a9cf",
     "etcd-python": "#74a9cf",
     "jetstream": "#2a9d8f",
     "redis": "#e9a03b",
@@ -144,27 +145,32 @@ def latency(results: Results, axes: Axes) -> None:
     axes.legend(fontsize="small")
 
 
-def kill(results: Results, axes: Axes) -> None:
-    """Draw each peer's throughput around the leader kill with the median gap."""
-    for name, gaps in results["write_gap_ms"]["peers"].items():
-        usual = gaps["usual"]
-        times = [usual["begins_s"] + usual["step_s"] * step for step in range(len(usual["per_s"]))]
-        label = f"{name}: writes pause for {gaps['killed']['median']:,.0f} ms"
-        axes.step(times, usual["per_s"], where="post", color=COLORS[name], label=label)
-    axes.axvline(0, color="black", linewidth=0.8, linestyle=":")
-    axes.set(xlabel="time since the leader was killed (seconds)", ylabel="writes per second")
-    axes.annotate(
-        "← leader killed (SIGKILL)",
-        (0, 1),
-        xycoords=("data", "axes fraction"),
-        xytext=(4, -8),
-        textcoords="offset points",
-        va="top",
-    )
-    axes.set_ylim(top=1.3 * axes.get_ylim()[1])  # Leave room for the labels.
+def failover(results: Results, axes: Axes) -> None:
+    """Draw each system's median pause and its range, grouped by fault."""
+    peers = results["write_gap_ms"]["peers"]
+    faults = [fault for fault in FAULTS if fault in peers["distinv"]]
+    width = 0.8 / len(peers)
+    for index, (name, gaps) in enumerate(peers.items()):
+        pauses = [gaps[fault] for fault in faults]
+        offset = width * (index - (len(peers) - 1) / 2)
+        below = [each["median"] - each["min"] for each in pauses]
+        above = [each["max"] - each["median"] for each in pauses]
+        bars = axes.bar(
+            [group + offset for group in range(len(faults))],
+            [each["median"] for each in pauses],
+            width,
+            yerr=[below, above],
+            capsize=3,
+            color=COLORS[name],
+            label=LABELS[name],
+        )
+        axes.bar_label(bars, fmt="{:,.0f} ms", padding=3)
+    axes.set_xticks(range(len(faults)), [FAULTS[fault] for fault in faults])
+    axes.grid(visible=False, axis="x")
+    axes.set_ylabel("pause in writes (ms), median and range")
+    axes.set_ylim(top=1.2 * axes.get_ylim()[1])  # Leave room for the legend.
     axes.set_title(f"Failover with three servers and {WRITERS} writers")
-    kills = results["write_gap_ms"]["kills"]
-    axes.legend(title=f"Median of {kills} leader kills", alignment="left", loc="upper right")
+    axes.legend(loc="upper center", ncols=len(peers))
 
 
 def curve(
@@ -199,7 +205,7 @@ PLOTS: dict[str, tuple[str, Callable[[Results, Axes], None]]] = {
     "orders": ("orders", shipped),
     "compare-throughput": ("compare", throughput),
     "compare-latency": ("compare", latency),
-    "gap": ("write_gap_ms", kill),
+    "gap": ("write_gap_ms", failover),
     "servers": (
         "servers",
         curve(

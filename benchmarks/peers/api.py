@@ -72,8 +72,11 @@ class KillableServers(LoadedServers, Protocol):
     async def kill_leader(self) -> None:
         """Kill the current leader with SIGKILL."""
 
+    async def pause_leader(self) -> None:
+        """Freeze the current leader with SIGSTOP."""
+
     async def restart(self) -> None:
-        """Restart the killed server and wait until it has rejoined."""
+        """Restart the killed or frozen server and wait until it has rejoined."""
 
 
 class System(Protocol):

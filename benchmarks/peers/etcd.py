@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import json
 import os
+import signal
 import subprocess
 import urllib.request
 from collections.abc import AsyncIterator, Sequence
@@ -46,7 +47,7 @@ class Members:
     programs: Programs
     ports: Sequence[int]
     directory: Path
-    killed: Program | None = None
+    failed: Program | None = None
 
     @property
     def pids(self) -> Sequence[int]:
@@ -74,12 +75,17 @@ class Members:
         return found.pop()
 
     async def kill_leader(self) -> None:
-        self.killed = self.programs.servers[await self.leader()]
-        self.killed.kill()
+        self.failed = self.programs.servers[await self.leader()]
+        self.failed.kill()
+
+    async def pause_leader(self) -> None:
+        self.failed = self.programs.servers[await self.leader()]
+        os.kill(self.failed.pid, signal.SIGSTOP)
 
     async def restart(self) -> None:
-        assert self.killed is not None
-        self.killed.start()
+        assert self.failed is not None
+        self.failed.kill()
+        self.failed.start()
         await self.leader()
 
 
@@ -92,7 +98,7 @@ def status_of(port: int) -> dict[str, Any]:
 
 
 @asynccontextmanager
-async def members(directory: Path) -> AsyncIterator[Members]:
+async def members(directory: Path, flags: Sequence[str] = ()) -> AsyncIterator[Members]:
     ports = free_ports(6)
     ports, inner = ports[:3], ports[3:]
     names = [f"etcd-{index}" for index in range(3)]
@@ -107,6 +113,7 @@ async def members(directory: Path) -> AsyncIterator[Members]:
                 *("--listen-peer-urls", f"http://{HOST}:{peer_port}"),
                 *("--initial-advertise-peer-urls", f"http://{HOST}:{peer_port}"),
                 *("--initial-cluster", initial_cluster, "--log-level", "error"),
+                *flags,
             ],
             directory / f"{name}.log",
         )
@@ -158,6 +165,8 @@ class GoCallers:
 
 @define(eq=False)
 class LoadedByGo(Members):
+    retry_ms: int | None = None
+
     def load(self, work: Work, callers: int) -> AbstractAsyncContextManager[Load]:
         return self._load(work, callers)
 
@@ -166,7 +175,7 @@ class LoadedByGo(Members):
         output_path, log = self.directory / "answers", self.directory / "callers.log"
         # Requests in flight when the leader dies get no response, so callers must retry soon. The
         # timeout grows with the number of callers to stay above the normal latency.
-        timeout_ms = 200 + 2 * callers
+        timeout_ms = self.retry_ms or (200 + 2 * callers)
         command = [
             *(str(build()), "-callers", str(callers), "-timeout", f"{timeout_ms}ms"),
             *("-endpoints", ",".join(f"{HOST}:{port}" for port in self.ports)),
@@ -187,11 +196,17 @@ class LoadedByGo(Members):
 
 
 class Etcd:
-    name = "etcd"
     title = "etcd; official Go client with 4 connections"
     promises = PROMISES
     works: Sequence[Work] = ("updates", "linearizable reads")
     callers_max: int | None = None
+
+    def __init__(
+        self, name: str = "etcd", flags: Sequence[str] = (), retry_ms: int | None = None
+    ) -> None:
+        self.name = name
+        self.flags = flags
+        self.retry_ms = retry_ms
 
     def version(self) -> str:
         return version_of("etcd")
@@ -207,8 +222,8 @@ class Etcd:
     @asynccontextmanager
     async def start(self, directory: Path) -> AsyncIterator[LoadedByGo]:
         await anyio.to_thread.run_sync(build)
-        async with members(directory) as started:
-            yield LoadedByGo(started.programs, started.ports, directory)
+        async with members(directory, self.flags) as started:
+            yield LoadedByGo(started.programs, started.ports, directory, retry_ms=self.retry_ms)
 
 
 # --- With a Python client -----------------------------------------------------------------------

@@ -23,7 +23,7 @@ from distinv.testing.processes import ServerProcess, ServerProcesses
 class Running:
     servers: ServerProcesses
     inventory: InventoryClient
-    killed: ServerProcess | None = None
+    failed: ServerProcess | None = None
 
     @property
     def pids(self) -> Sequence[int]:
@@ -59,12 +59,17 @@ class Running:
         return {level.sku: level.on_hand async for level in self.inventory.iter_levels()}
 
     async def kill_leader(self) -> None:
-        self.killed = await self.servers.leader()
-        await self.killed.kill()
+        self.failed = await self.servers.leader()
+        await self.failed.kill()
+
+    async def pause_leader(self) -> None:
+        self.failed = await self.servers.leader()
+        self.failed.pause()
 
     async def restart(self) -> None:
-        assert self.killed is not None
-        await self.killed.start()
+        assert self.failed is not None
+        await self.failed.kill()
+        await self.failed.start()
         await self.servers.leader()
 
 

@@ -115,6 +115,11 @@ def summarize(rounds: dict[str, list[Turn]]) -> list[dict[str, Any]]:
     return rows
 
 
+def is_comparable(what: str, peer: str) -> bool:
+    """`LiveStock` is a cache in the worker's memory, so it is not compared with a database."""
+    return peer != TUNED or not what.startswith(worker_turn.PAGES)
+
+
 def succeeded(found: dict[str, Any]) -> bool:
     return not found["workers"]["absent"]
 
@@ -140,7 +145,9 @@ def show(found: dict[str, Any]) -> None:
             for name in ("per_s", "p50_us", "p99_us", "times_per_s", "times_p99")
         )
         line = f"  {row['peer']:<16}{rate:>28}{p50:>26}{p99:>28}"
-        ours = row["peer"] == "distinv"
-        print(f"{row['what']}\n{line}" if ours else f"{line}{times:>20}{tail:>20}")
+        if row["peer"] == "distinv":
+            print(f"{row['what']}\n{line}")
+        elif is_comparable(row["what"], row["peer"]):
+            print(f"{line}{times:>20}{tail:>20}")
     for name, reason in data["absent"].items():
         print(f"skipped {name}: {reason}")

@@ -12,10 +12,11 @@ import pytest
 
 from benchmarks.__main__ import main, read_options
 from benchmarks.failures import gap
-from benchmarks.failures.gap import Kill
+from benchmarks.failures.gap import Failover, Round
 from benchmarks.harness import goals, ratios, report
 from benchmarks.parts import PARTS
 from benchmarks.throughput import workers
+from distinv.config import Timing
 from distinv.testing.server_process import ServerFailed
 
 pytestmark = pytest.mark.slow
@@ -28,7 +29,7 @@ def figures(value: float) -> dict[str, float]:
 def sample_results() -> dict[str, Any]:
     """Return sample results for the gap benchmark and one curve."""
     names = ("per_s", "p50_ms", "p99_ms", "servers_us")
-    kills = [Kill(gap_ms, 20, [100, 0, 100]) for gap_ms in (150, 900, 160)]
+    rounds = [Round(Failover(gap_ms, 20), Failover(2 * gap_ms, 20)) for gap_ms in (150, 900, 160)]
     machine = {"cores": 2, "cpu": "a processor", "python": "3.11", "system": "Linux"}
     run = {
         "date": "2026-01-01",
@@ -41,7 +42,7 @@ def sample_results() -> dict[str, Any]:
         "failed": {"lines": "server-1 ended with status 1"},
         "write_gap_ms": {
             "kills": 3,
-            "peers": {"distinv": gap.summarize(kills)},
+            "peers": {"distinv": gap.summarize(rounds)},
             "absent": {"etcd": "not installed"},
         },
         "loss": {
@@ -71,6 +72,7 @@ def test_report_writes_markdown_and_json(tmp_path: Path) -> None:
     page = (folder / "report.md").read_text()
     assert "| Throughput: 10 % packet loss / no loss | 0.40 (0.40-0.90) |" in page
     assert "160 (150-900)" in page
+    assert "320 (300-1,800)" in page
     assert "skipped etcd: not installed" in page
     assert "## Packet loss (`loss`)" in page
     assert "lines FAILED: server-1 ended with status 1" in page
@@ -161,6 +163,7 @@ def test_plot_option_reproduces_the_same_plots(
     report.write(sample_results(), tmp_path)
     drawn = {path.name: path.read_bytes() for path in tmp_path.glob("*.svg")}
     assert drawn.keys() == {"gap.svg", "loss.svg"}
+    assert b"320 ms" in drawn["gap.svg"]
     assert "![gap](gap.svg)" in (tmp_path / "report.md").read_text()
     monkeypatch.setattr("sys.argv", ["benchmarks", "--plot", str(tmp_path / "report.json")])
     assert main() == 0
@@ -194,8 +197,11 @@ def test_failing_part_does_not_stop_other_parts(
     assert "second measured" in shown
 
 
-def test_gap_timeline_groups_responses_into_buckets() -> None:
-    assert gap.steps([0.99, 1.0, 1.01, 1.12, 1.155], 1.0, 1.16) == [40, 0, 20]
+def test_equal_timeouts_of_etcd_are_the_defaults_of_distinv() -> None:
+    defaults = Timing()
+    heartbeat, election = gap.EQUAL_TIMEOUTS
+    assert heartbeat == f"--heartbeat-interval={defaults.heartbeat_us // 1_000}"
+    assert election == f"--election-timeout={defaults.suspect_floor_us // 1_000}"
 
 
 @pytest.mark.parametrize(

@@ -7,6 +7,8 @@ import json
 import pytest
 from documents import DOCS, ROOT, table
 
+from benchmarks.failures import gap
+from benchmarks.harness.figures import show_figures
 from benchmarks.peers import PEERS, STOCK_SYSTEMS
 from benchmarks.peers.postgresql import SETTINGS
 from benchmarks.peers.redis_aof import RedisAof
@@ -46,17 +48,20 @@ def test_readme_repeats_the_figures_of_both_reports() -> None:
         report = json.loads((DOCS / folder / "report.json").read_text("utf-8"))
         results = {(each["what"], each["peer"]): each for each in report["workers"]["rows"]}
         for row in rows:
-            rate = results[row["calls per second"], "distinv"]["per_s"]["median"]
-            ratio = results[row["calls per second"], "postgresql-early"]["times_per_s"]["median"]
-            assert row[disk] == f"{rate:,.0f} (ratio {ratio:.2f})"
+            what = row["calls per second"]
+            expected = show_figures(results[what, "distinv"]["per_s"])
+            if not what.startswith("LiveStock"):
+                ratio = results[what, "postgresql-early"]["times_per_s"]
+                expected += f", ratio {show_figures(ratio)}"
+            assert row[disk] == expected
 
 
-def test_readme_repeats_the_failover_time_and_the_ratio_with_a_long_history() -> None:
-    readme = " ".join((ROOT / "README.md").read_text("utf-8").split())
+def test_readme_repeats_every_failover_pause() -> None:
     report = json.loads((DOCS / "benchmarks/report.json").read_text("utf-8"))
-    failover = report["write_gap_ms"]
-    gap_ms = failover["peers"]["distinv"]["killed"]["median"]
-    assert f"resume in {gap_ms:.0f} ms (median of {failover['kills']} kills)" in readme
-    results = {(each["what"], each["peer"]): each for each in report["orders"]["rows"]}
-    ratio = results["64 callers", "postgresql-early"]["times_per_s"]["median"]
-    assert f"the ratio for 64 callers was {ratio:.2f}." in readme
+    peers = report["write_gap_ms"]["peers"]
+    heads = ("pause in writes, in ms", *(gap.LABELS[name] for name in peers))
+    assert [list(row.values()) for row in table(ROOT / "README.md", heads)] == [
+        [label, *(show_figures(pauses[fault]) for pauses in peers.values())]
+        for fault, label in gap.FAULTS.items()
+        if fault in peers["distinv"]
+    ]
