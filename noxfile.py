@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import re
 import shutil
 import subprocess
 import sys
@@ -130,11 +129,7 @@ def _simulate(session: nox.Session, count: int) -> None:
     first = int(_output("git", "rev-parse", "HEAD")[:10], 16) * FULL_SEEDS
     command = ["distinv", "simulate", "--seeds", f"{first}:{first + count}"]
     for settings in [], ["--set", "shared_log=True"]:
-        report = str(session.run(*command, *settings, silent=True, success_codes=[0, 1]))
-        print(report)
-        # A new seed most likely finds an old bug, which should not block an unrelated change.
-        if not re.search(rf"^{count} schedules, [01] failed", report, re.MULTILINE):
-            session.error("at least two seeds fail, or there is no result")
+        session.run(*command, *settings)
 
 
 def _copy_tree(target: Path) -> None:
