@@ -115,6 +115,13 @@ def affected(session: nox.Session) -> None:
     session.run("python", "-m", "pytest", *options, *session.posargs, success_codes=[0, no_tests])
 
 
+@nox.session(default=False)
+def mutate(session: nox.Session) -> None:
+    """Print the mutants of the core and the stock rules that survive the quick tests."""
+    session.install(*FOR_TESTS, "mutmut==3.10.0", "coverage>=7.9")  # Its operators are not public.
+    session.run("python", "tools/mutate.py", *session.posargs)
+
+
 def _run_with_programs(session: nox.Session, *options: str) -> None:
     session.install(*FOR_TESTS, *DATA_LIBRARIES, "-r", "examples/oscar_shop/requirements.txt")
     programs = session.cache_dir.absolute() / "programs"
