@@ -363,3 +363,14 @@ def test_follower_with_a_dead_disk_rejects_reads() -> None:
     cluster[2].read(2)
     assert cluster[2].failed == [2]
     assert cluster[2].node.leader == 1
+
+
+def test_response_to_a_retry_never_serves_a_read_that_arrived_after_it() -> None:
+    requests = ReadIndexRequests()
+    numbers = {}
+    for read in 1, 2, 3:
+        requests.add(read, now=read * 10 * GAP)
+        numbers[read] = requests.next_request(read * 10 * GAP, GAP)
+    requests.add(4, now=31 * GAP)
+    for read, number in numbers.items():
+        assert requests.on_response(number, now=32 * GAP) == (read,)
