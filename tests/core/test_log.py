@@ -5,12 +5,22 @@ from __future__ import annotations
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from support.core.core_harness import bootstrap_entry, log_of
+from support.core.core_harness import bootstrap_entry, log_of, voter_set
 
 from distinv.config import Limits
 from distinv.core.events import InvariantBroken
 from distinv.core.log import Log, more_up_to_date
-from distinv.entry import NO_BALLOT, ORIGIN, Ballot, Entry, EntryKind, NodeId, Position, make_entry
+from distinv.entry import (
+    NO_BALLOT,
+    ORIGIN,
+    Ballot,
+    Entry,
+    EntryKind,
+    NodeId,
+    Position,
+    encode_voters,
+    make_entry,
+)
 
 CACHE = 1 << 20
 
@@ -167,3 +177,11 @@ def test_bytes_after_counts_only_later_payloads() -> None:
     log = log_from(entries)
     assert [log.bytes_after(index) for index in range(4)] == [sum(sizes[at:]) for at in range(4)]
     assert log_from([]).bytes_after(0) == 0
+
+
+@pytest.mark.parametrize(("index", "voters"), [(1, (1, 2, 3)), (2, (1, 2, 3)), (3, (1, 2, 4))])
+def test_base_has_the_voters_in_effect_after_its_entry(index: int, voters: tuple[int, ...]) -> None:
+    log = log_from(log_of((1, 2, 3), (1, 1)))
+    swap = encode_voters(voter_set((1, 2, 4)))
+    log.append(make_entry(log.last, log.last.ballot, 0, EntryKind.VOTERS, swap))
+    assert log.base_at(index).voters.ids == voters

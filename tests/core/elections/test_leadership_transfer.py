@@ -227,6 +227,17 @@ def test_follower_accepts_a_transfer_only_from_its_current_leader() -> None:
     assert cluster[3].campaigns
 
 
+def test_learner_ignores_a_transfer_from_its_leader() -> None:
+    cluster = CoreCluster(learners=1)
+    leader = cluster.elect(1)
+    cluster.settle()
+    learner = cluster[4]
+    assert learner.node.leader == A
+    learner.turn(events.Received(A, TransferRequest(leader.node.leader_ballot)))
+    assert not learner.campaigns
+    assert not cluster.run(50, lambda: not leader.serves)
+
+
 def test_transfer_from_a_former_leader_does_not_depose_the_current_leader() -> None:
     cluster = CoreCluster()
     first = cluster.elect(1).node.leader_ballot

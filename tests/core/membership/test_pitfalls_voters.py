@@ -9,6 +9,7 @@ from collections.abc import Sequence
 
 import pytest
 from support.core.core_harness import CoreCluster, log_of, voter_set
+from support.core.voter_changes import has_voters, propose
 
 from distinv.config import Limits
 from distinv.election.api import ElectionContext
@@ -57,6 +58,33 @@ def test_two_servers_form_one_voter_and_one_learner() -> None:
     voter.start()
     assert cluster.settle() is voter
     assert cluster.numbers() == [1, 2]
+
+
+def test_candidate_needs_a_majority_of_the_voters_in_the_best_log() -> None:
+    """Servers 2 and 3 are a majority of the voters that 3 knows, but both lack a command."""
+    cluster = CoreCluster(4, logs={id: log_of((1, 2, 3)) for id in range(1, 5)})
+    leader = cluster.elect(1)
+    witness, outdated = cluster[2], cluster[3]
+    outdated.crash()
+    propose(cluster, 1, 2, 4)
+    assert cluster.run(100, lambda: has_voters(cluster, 1, 2, 4))
+    witness.crash()
+    leader.submit(1)
+    assert cluster.run(300, lambda: cluster.numbers() == [1])
+    leader.crash()
+    cluster[4].crash()
+
+    witness.start()
+    outdated.start()
+    outdated.node.become_candidate("requested by the test")
+    outdated.turn()
+    assert cluster.run(100, lambda: bool(cluster.messages(Promise, 2, 3)))
+    assert not cluster.run(300, lambda: outdated.leads)
+
+    cluster[4].start()
+    cluster.announce()
+    cluster.settle().submit(2)
+    assert cluster.run(100, lambda: cluster.numbers() == [1, 2])
 
 
 def test_server_with_an_empty_disk_cannot_use_its_old_vote() -> None:
