@@ -28,6 +28,15 @@ def test_movement_can_be_late_once_it_is_five_minutes_old(age_us, mugs):
     assert shop.mugs() == mugs
 
 
+@pytest.mark.parametrize(("age_us", "is_exact"), [(300 * SECOND - 1, True), (300 * SECOND, False)])
+def test_reported_movement_is_marked_exact_only_if_it_is_too_recent_to_be_late(age_us, is_exact):
+    """The mark is stored, so servers that disagreed about it would have different ledgers."""
+    shop = History(protocol=8)
+    report = calls.ship({"MUG": 1}, occurred_at=shop.moment(0), happened=True)
+    (effect,) = shop.record(shop.run(report, after_us=age_us)).effects
+    assert effect.is_exact is is_exact
+
+
 def test_movement_at_the_very_time_of_a_count_goes_by_the_order_of_entry():
     shop = History()
     just_before, then = shop.moment(SECOND - 1), shop.moment()
@@ -132,6 +141,18 @@ def test_reversal_of_a_count_is_a_correction_whatever_its_reason():
     shop.run(count(20, then), receive(1))
     shop.run(reverse(undo, reason="returned"))
     assert shop.mugs() == 8
+
+
+@pytest.mark.parametrize(("mistake", "mugs"), [(count, 7), (overwrite, 10)])
+def test_last_part_of_a_reversal_withdraws_a_count_but_not_an_overwrite(mistake, mugs):
+    """The overwrite still supersedes an older count. Existing logs must replay in this way."""
+    shop = History()
+    before = shop.moment()
+    seq = shop.run(mistake(14))
+    shop.run(reverse(seq, 1))
+    shop.run(reverse(seq, 3))
+    shop.run(count(7, before))
+    assert shop.mugs() == mugs
 
 
 def test_overwrite_can_be_undone_and_redone_after_later_sales():

@@ -213,6 +213,15 @@ def test_part_that_equals_the_net_change_is_accepted_for_simultaneous_movements_
     assert shop.mugs() == 9
 
 
+def test_part_is_never_ambiguous_at_a_level_with_a_single_line(shop):
+    before = shop.moment()
+    counts = shop.run(count(10), count(10))  # Each adds a unit to a line that changes no stock.
+    shop.run(receive(3, before))
+    shop.run(reverse(counts, 1))
+    shop.run(reverse(counts, 1))
+    assert shop.mugs() == 13
+
+
 # --- undoing reversals ------------------------------------------------------------------------
 
 
