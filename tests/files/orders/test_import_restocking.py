@@ -68,6 +68,13 @@ def test_last_answer_adds_nothing_and_is_not_saved_by_a_confirmation(shop, load,
     assert shop.mugs == 17
 
 
+@pytest.mark.parametrize("options", [{}, RESTOCK])
+def test_cancellation_that_is_read_as_a_return_restocks_once(shop, load, left_out, options):
+    for at in 11, 12:
+        load(at, CANCELLED, statuses={"cancelled": "return"}, **options)
+        assert shop.mugs == 20
+
+
 def test_layout_keeps_restocking(shop, load, left_out):
     layout = Layout.from_toml(load(11, PAID, **RESTOCK).layout.to_toml())
     assert layout.decisions().items() >= RESTOCK.items()
