@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 from support.files.order_imports import PLAIN, STATUS, WEEKS_US, OrderImportStore, counts
+from support.inventory.archiving import archive_up_to
 
 from distinv import Layout
 from distinv.errors import InvalidRequest
@@ -148,3 +149,20 @@ def test_undone_order_of_only_unlisted_items_is_recorded_again(shop):
     list_item(shop)
     shop.load(PLAIN, "1,BAG,3")
     assert shop.level("BAG").on_hand == 10
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("options", [NO_BAGS, {}])
+@pytest.mark.parametrize("is_archived", [False, True])
+def test_orders_with_unlisted_items_are_not_sold_again_after_an_archive(shop, options, is_archived):
+    rows = "1,A,2 1,BAG,1 2,BAG,3"
+    before = shop.put_item("D").version
+    shop.load(PLAIN, rows, **NO_BAGS)
+    after = shop.put_item("E").version
+    list_item(shop)
+    shop.now.now_us += WEEKS_US
+    archive_up_to(shop, after if is_archived else before)
+    report = shop.load(PLAIN, rows, on_error="skip", **options)
+    assert [question.kind for question in report.questions] == ["archived_order"] * is_archived
+    assert not shop.load(PLAIN, rows, archived_orders="skip", **options).errors
+    assert (shop.sold()[0], shop.level("BAG").on_hand) == (2, 10)

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 from support.files.order_imports import PLAIN, WEEKS_US, OrderImportStore, counts
+from support.inventory.archiving import archive_up_to
 
 from distinv import Layout
 from distinv.errors import AnswerNeeded
@@ -87,6 +88,21 @@ def test_unnumbered_sales_can_be_undone_and_booked_again(shop):
     assert shop.sold() == [0, 0, 0]
     assert counts(shop.load(SALES, "A,2 B,1", **UNNUMBERED)) == (2, 0, 0)
     assert counts(shop.load(SALES, "A,2 B,1", **UNNUMBERED)) == (0, 2, 0)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("options", [UNNUMBERED, {**UNNUMBERED, "import_id": "monday"}])
+@pytest.mark.parametrize("is_archived", [False, True])
+def test_unnumbered_sales_are_not_sold_again_after_an_archive(shop, options, is_archived):
+    before = shop.put_item("D").version
+    shop.load(SALES, "A,2 B,1", **options)
+    after = shop.put_item("E").version
+    shop.now.now_us += WEEKS_US
+    archive_up_to(shop, after if is_archived else before)
+    report = shop.load(SALES, "A,2 B,1", on_error="skip", **options)
+    assert [question.kind for question in report.questions] == ["archived_order"] * is_archived
+    assert not shop.load(SALES, "A,2 B,1", archived_orders="skip", **options).errors
+    assert shop.sold() == [2, 1, 0]
 
 
 def test_unnumbered_sales_before_a_count_leave_its_stock(shop):
