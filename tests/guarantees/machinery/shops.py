@@ -22,7 +22,7 @@ from distinv import (
     PartitionedClient,
     sync,
 )
-from distinv.credentials import make_claims, write_credential
+from distinv.credentials import Claims, make_claims, write_credential
 from distinv.partitions.routing import partition_number
 from distinv.runtime import driver
 from distinv.runtime.maintenance.backup import back_up
@@ -236,8 +236,11 @@ class ClusterShop(StockedShop):
         return till
 
     async def open_till_that_may_only_read(self) -> Any:
-        credential = make_credential(_CLUSTER_KEY, make_claims("display", may="read"))
-        path = self._directory / "display.key"
+        return await self.open_till_with(make_claims("display", may="read"))
+
+    async def open_till_with(self, claims: Claims) -> Any:
+        credential = make_credential(_CLUSTER_KEY, claims)
+        path = self._directory / f"{claims.name}.key"
         path.touch(mode=0o600)
         path.write_text(write_credential(credential))
         return await self._open_till(path, _PATIENCE_S)
