@@ -1,11 +1,20 @@
 """A call that is pending when its client stops names the cause, and keeps its error's class."""
 
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
 import anyio
 import pytest
 from attrs import evolve
+from support.client import interrupted_calls
 from support.client.client_shop import GatedNetwork
 
+from distinv import sync
 from distinv.api.backend import backend_of
+from distinv.client import lending
+from distinv.client.reads import Reads
+from distinv.client.short_reads import ShortReads
+from distinv.client.stream import CommandStream
 from distinv.errors import (
     DistinvError,
     NoServer,
@@ -17,6 +26,8 @@ from distinv.errors import (
 from distinv.partitions.ordering import _before_decision
 
 pytestmark = pytest.mark.anyio
+
+server = interrupted_calls.server
 
 CAUSES = ["the client was closed", "injected transport failure"]
 
@@ -93,3 +104,43 @@ async def test_step_that_begins_after_closing_does_not_hang():
         driver = backend_of(client).driver
     future = driver.track(driver.session.status(0, 1, digest=False), 0)
     assert "the client was closed" in str((await future).error)
+
+
+BLOCKING_CALLS = {
+    "command": (lambda client: client.put_item("tea"), OutcomeUnknown),
+    "short read": (lambda client: client.available("mug"), TimedOut),
+    "read": (lambda client: client.list_items(), TimedOut),
+}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("backend", ["asyncio", "trio"])
+@pytest.mark.parametrize("name", BLOCKING_CALLS)
+def test_pending_call_of_a_blocking_client_names_the_cause(server, monkeypatch, name, backend):
+    call, kind = BLOCKING_CALLS[name]
+    is_pending = threading.Event()
+    client = sync.InventoryClient("shop", servers=[server], backend=backend)
+    with ThreadPoolExecutor() as pool, client:
+        client.put_item("mug")
+        for owner, method in (CommandStream, "reply"), (Reads, "answer"), (ShortReads, "answer"):
+            monkeypatch.setattr(owner, method, lambda *_: is_pending.set())  # Drop the response.
+        pending = pool.submit(call, client)
+        assert is_pending.wait(30)
+    with pytest.raises(kind, match="the client was closed") as caught:
+        pending.result()
+    assert type(caught.value) is kind
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", BLOCKING_CALLS)
+def test_call_that_has_borrowed_the_socket_names_the_cause(server, monkeypatch, name):
+    call, kind = BLOCKING_CALLS[name]
+    if kind is TimedOut:
+        kind = Unavailable  # After a revoked loan, the client may count as disconnected.
+    # The caller itself closes the client, so the loop must revoke the loan.
+    monkeypatch.setattr(lending, "_NAPS_PER_TURN", 1)
+    monkeypatch.setattr(lending, "_NAPS_MAX", 3)
+    with sync.InventoryClient("shop", servers=[server]) as client:
+        client.put_item("mug")
+        with pytest.raises(kind, match="the client was closed"):
+            interrupted_calls.interrupt_in("Lender._wait", lambda: call(client), client.close)
