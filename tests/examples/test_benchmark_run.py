@@ -62,10 +62,10 @@ def test_rate_and_memory_benchmarks_report_figures(run: Run) -> None:
 
 
 @pytest.mark.slow
-def test_gap_benchmark_measures_leader_kill(run: Run) -> None:
+def test_gap_benchmark_measures_each_event(run: Run) -> None:
     gaps = run("gap", "--kills", "1", "--peers", "distinv")["write_gap_ms"]["peers"]["distinv"]
-    assert gaps["killed"]["median"] > 0
-    assert 0 in gaps["usual"]["per_s"]
+    assert gaps.keys() == {"killed", "silent", "returned"}
+    assert all(gap_ms["median"] > 0 for gap_ms in gaps.values())
 
 
 @pytest.mark.slow
