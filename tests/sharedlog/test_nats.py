@@ -318,8 +318,8 @@ async def test_reply_subjects_are_unpredictable(nats):
     async with opened(nats.url) as log, await connect(nats.url.partition("?")[0]) as client:
         await log.put("header", b"h")
         answers = await client.subscribe("_INBOX.>")
-        await client.flush()
-        for _ in range(2):
+        # The driver's `flush` can overtake the subscription, so the first replies may be missed.
+        while answers.pending_msgs < 2:
             await log.append(b"r")
         one, two = [(await answers.next_msg(60)).subject.rpartition(".")[2] for _ in range(2)]
     assert sum(a != b for a, b in zip(one, two)) > 10
