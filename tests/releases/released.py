@@ -20,6 +20,10 @@ RELEASES = {
     9: "c2e1603c",
 }
 """The commit that released each protocol."""
+LATEST_RELEASE = "0082b5ef"
+"""Release 0.10.0, which has the protocol of 0.9.0."""
+COMMITS = (*RELEASES.values(), LATEST_RELEASE)
+"""The commits of all releases, oldest first."""
 REPOSITORY = os.environ.get("DISTINV_REPOSITORY", Path(__file__).parents[2])
 """The git repository. CI tests a copy without history, and sets this to the original."""
 

@@ -14,7 +14,7 @@ import msgspec
 import pytest
 from any_release_machine import observe
 from anyio.streams.buffered import BufferedByteReceiveStream
-from released import RELEASES, extract
+from released import COMMITS, RELEASES, extract
 from support.checked_store import DAY_US
 from support.random_commands import OPENING, RandomCommands
 from support.sweeps import sweep
@@ -73,7 +73,7 @@ def anyio_backend() -> str:
     return "asyncio"
 
 
-@pytest.fixture(params=["today", *RELEASES.values()])
+@pytest.fixture(params=["today", *COMMITS])
 def release(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The directory that contains the package of a release."""
     if request.param == "today":
@@ -96,7 +96,7 @@ async def test_old_client_computes_correct_stock_with_a_newer_server(release: Pa
 
 
 @pytest.mark.anyio
-@pytest.mark.parametrize("release", [*RELEASES.values()][1:], indirect=True)
+@pytest.mark.parametrize("release", COMMITS[1:], indirect=True)
 async def test_old_live_stock_stays_correct_while_new_operations_run(
     release: Path, quick_program: tuple[str, str]
 ) -> None:
@@ -166,7 +166,7 @@ async def test_rolling_upgrade_without_the_option_keeps_a_limit(
 
 
 @pytest.mark.anyio
-@pytest.mark.parametrize("release", sweep([*RELEASES.values()][::-1], default=1), indirect=True)
+@pytest.mark.parametrize("release", sweep(COMMITS[::-1], default=1), indirect=True)
 @pytest.mark.parametrize("numbers", sweep([(4, 1, 3), (3, 1, 3), (3, 2, 3), (4, 1, 4)], default=1))
 @pytest.mark.sampled
 async def test_blank_servers_of_two_releases_form_one_cluster(

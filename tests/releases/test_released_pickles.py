@@ -6,7 +6,7 @@ import sys
 
 import attrs
 import pytest
-from released import RELEASES, extract
+from released import COMMITS, extract
 
 import distinv
 
@@ -35,7 +35,7 @@ pickle.dump((found, errors, receipt, distinv.Timing(roll_call_us=7)), sys.stdout
 """
 
 
-@pytest.mark.parametrize("commit", RELEASES.values())
+@pytest.mark.parametrize("commit", COMMITS)
 def test_pickles_of_a_release_get_the_added_fields(commit, tmp_path_factory):
     release = extract(commit, tmp_path_factory)
     data = subprocess.check_output([sys.executable, "-c", PROGRAM], cwd=release)
