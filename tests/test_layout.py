@@ -124,6 +124,7 @@ def test_only_io_layers_import_async_libraries() -> None:
         "cli",
         "web",
         "sharedlog",
+        "backups.schedule",
     )
     prefixes = [f"distinv.{name}" for name in (*edge, "testing")]
     assert allowed(importers("anyio", "asyncio", "trio"), *prefixes) == set()
@@ -184,7 +185,8 @@ FORBIDDEN = {
     "plugins": "server runtime client cli",
     "client": "core server runtime sharedlog storage election multicast partitions cli",
     "partitions sync": "core server runtime cli",
-    "runtime": "partitions web cli",
+    "runtime": "partitions backups web cli",
+    "backups": "web cli",
     "web": "core server runtime cli",
     "testing": "cli",
 }

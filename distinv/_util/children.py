@@ -1,15 +1,50 @@
-"""Start child processes from any thread, also after gevent's monkey patching."""
+"""Start child processes, and keep a child of a server in touch with its parent."""
 
 from __future__ import annotations
 
 import os
 import subprocess
 import sys
+import time
+from collections.abc import Iterator, Sequence
 from functools import cache
 from importlib import import_module
 from importlib.util import module_from_spec
 from types import SimpleNamespace
 from typing import Any
+
+from distinv._util import platforms
+
+_POLL_S = 0.05
+
+
+def start_module(
+    name: str, *, stdout: int = subprocess.DEVNULL, pass_fds: Sequence[int] = ()
+) -> subprocess.Popen[bytes]:
+    """Run a module in a child that gets no signals from the terminal. Its input is a pipe."""
+    python = platforms.interpreter()
+    # The child must import the same code as this process, whatever the working directory has.
+    search_path = {"PYTHONPATH": os.pathsep.join(sys.path)}
+    return subprocess.Popen(
+        [python.executable, "-P", "-m", name],
+        bufsize=0,
+        stdin=subprocess.PIPE,
+        stdout=stdout,
+        env=os.environ | python.variables | search_path,
+        pass_fds=pass_fds,
+        **platforms.OWN_PROCESS_GROUP,
+    )
+
+
+def input_lines() -> Iterator[bytes]:
+    """Yield the lines that the parent sends, until it closes the pipe or dies."""
+    pending = b""
+    while (data := platforms.poll_input()) != b"":
+        if data is None:
+            time.sleep(_POLL_S)
+            continue
+        *lines, pending = (pending + data).split(b"\n")
+        yield from lines
 
 
 def subprocess_module() -> Any:

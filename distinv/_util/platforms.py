@@ -97,6 +97,13 @@ def interpreter() -> Interpreter:
     return Interpreter(sys.executable, {})
 
 
+def lower_priority() -> None:
+    """Let other processes use the processor first, where the system allows that."""
+    if sys.platform != "win32":
+        with suppress(OSError):
+            os.nice(10)
+
+
 def command_line(arguments: Sequence[str]) -> str:
     """Join arguments for the user to paste into this system's shell."""
     if IS_WINDOWS:

@@ -497,6 +497,14 @@ def current_key(cluster: Cluster) -> bytes | None:
     return None if keyring is None else keyring.keys[0]
 
 
+def is_up_to_date(cluster: Cluster) -> bool:
+    """Return whether a running server has applied every command that its cluster has committed."""
+    engine = cluster._engine
+    if not cluster._is_ready() or not engine.node.has_store or not engine.applier.is_informed:
+        return False
+    return engine.node.applied >= engine.applier.known_commit
+
+
 def _key_and_file(given: bytes | str | os.PathLike[str] | None) -> tuple[bytes | None, Path | None]:
     """Return the cluster key, and the file that it was read from."""
     source = content_or_path(given)

@@ -9,16 +9,18 @@ from __future__ import annotations
 import argparse
 import json
 import logging
-import os
 import socket
 import subprocess
 import sys
+from collections.abc import Callable
 from contextlib import suppress
 
 import anyio
+import msgspec
 
-from distinv._util import platforms
+from distinv._util.children import start_module
 from distinv._util.hosts import format_address
+from distinv.backups.status import BackupStatus
 from distinv.cli.options import listen_address
 from distinv.cli.output import print_json, say
 from distinv.cli.serving import page_process, web
@@ -59,8 +61,13 @@ def listen_for_page(address: str) -> socket.socket:
 
 class PageSupervisor:
     def __init__(
-        self, listening: socket.socket, cluster: Cluster, options: argparse.Namespace
+        self,
+        listening: socket.socket,
+        cluster: Cluster,
+        options: argparse.Namespace,
+        read_backup_status: Callable[[], BackupStatus],
     ) -> None:
+        self._read_backup_status = read_backup_status
         self._listening = listening
         self._cluster = cluster
         self._options = options
@@ -94,32 +101,24 @@ class PageSupervisor:
     async def _run_process(self) -> None:
         """Run the page until the server stops or changes its key. Raises OSError if it fails."""
         key = current_key(self._cluster)
-        process = self._spawn()
+        inherited = () if sys.platform == "win32" else (self._listening.fileno(),)
+        process = start_module(page_process.__name__, pass_fds=inherited)
+        sent_status = None
         try:
             self._send_settings(process, key)
             while not self._cluster.stopping and current_key(self._cluster) == key:
                 if process.poll() is not None:
                     raise ChildProcessError(f"exit status {process.returncode}")
+                status = self._read_backup_status()
+                if status != sent_status:
+                    await _send_status(process, status)
+                    sent_status = status
                 await anyio.sleep(_POLL_S)
         finally:
             with anyio.CancelScope(shield=True):
                 await anyio.to_thread.run_sync(_stop, process)
         if not self._cluster.stopping:
             LOGGER.info("restarting the page, because the cluster key has changed")
-
-    def _spawn(self) -> subprocess.Popen[bytes]:
-        python = platforms.interpreter()
-        # The child must import the same code as this process, whatever the working directory has.
-        search_path = {"PYTHONPATH": os.pathsep.join(sys.path)}
-        return subprocess.Popen(
-            [python.executable, "-P", "-m", page_process.__name__],
-            bufsize=0,
-            stdin=subprocess.PIPE,
-            stdout=subprocess.DEVNULL,
-            env=os.environ | python.variables | search_path,
-            pass_fds=() if sys.platform == "win32" else (self._listening.fileno(),),
-            **platforms.OWN_PROCESS_GROUP,
-        )
 
     def _send_settings(self, process: subprocess.Popen[bytes], key: bytes | None) -> None:
         credential = None
@@ -150,6 +149,13 @@ class PageSupervisor:
         if options.traces:
             arguments.append("--traces")
         return arguments
+
+
+async def _send_status(process: subprocess.Popen[bytes], status: BackupStatus) -> None:
+    """Write in a thread, because the pipe of a frozen page would block the server."""
+    assert process.stdin is not None
+    line = msgspec.json.encode(status) + b"\n"
+    await anyio.to_thread.run_sync(process.stdin.write, line, abandon_on_cancel=True)
 
 
 def _stop(process: subprocess.Popen[bytes]) -> None:

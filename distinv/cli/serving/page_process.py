@@ -1,7 +1,8 @@
 """The child process of `distinv serve --web`: `distinv web` on a socket of its parent.
 
 The first line of standard input holds the settings, so that the process list shows no credential.
-The input ends when the parent stops or is killed, and this process then exits.
+Each further line is a new status of the server's backups. The input ends when the parent stops or
+is killed, and this process then exits.
 """
 
 from __future__ import annotations
@@ -13,15 +14,18 @@ import signal
 import socket
 import sys
 import time
+from collections.abc import Iterator
 from threading import Thread
 from typing import NamedTuple
 
-from distinv._util import platforms
+import msgspec
+
+from distinv._util.children import input_lines
+from distinv.backups.status import BackupStatus
 from distinv.cli.serving import web
 
 STOP_TIMEOUT_S = 4.0
 """Time for a clean shutdown, after which the process is ended by force."""
-_POLL_S = 0.05
 
 
 class PageSettings(NamedTuple):
@@ -44,23 +48,33 @@ def _open_socket(shared: str) -> socket.socket:
     return socket.socket(fileno=int(shared))
 
 
-def _exit_at_end_of_input() -> None:
-    while platforms.poll_input() != b"":
-        time.sleep(_POLL_S)
-    signal.raise_signal(signal.SIGTERM)
-    time.sleep(STOP_TIMEOUT_S)
-    os._exit(1)
+class _Parent:
+    """The server's process, as this child hears of it."""
+
+    def __init__(self) -> None:
+        self.backup_status: BackupStatus | None = None
+
+    def follow(self, lines: Iterator[bytes]) -> None:
+        """Take note of each status, and end this process at the end of the input."""
+        for line in lines:
+            self.backup_status = msgspec.json.decode(line, type=BackupStatus)
+        signal.raise_signal(signal.SIGTERM)
+        time.sleep(STOP_TIMEOUT_S)
+        os._exit(1)
 
 
 def main() -> None:
-    line = sys.stdin.readline()
-    if not line:
+    lines = input_lines()
+    line = next(lines, None)
+    if line is None:
         return
     settings = PageSettings(*json.loads(line))
-    Thread(target=_exit_at_end_of_input, daemon=True).start()
+    parent = _Parent()
+    Thread(target=parent.follow, args=[lines], daemon=True).start()
     parser = argparse.ArgumentParser()
     web.add_to(parser.add_subparsers())
     options = parser.parse_args(["web", *settings.arguments])
+    options.read_backup_status = lambda: parent.backup_status
     if settings.credential is not None:
         options.key = settings.credential.encode()
         options.credentials_only = True

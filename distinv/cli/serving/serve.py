@@ -8,9 +8,10 @@ import logging
 import os
 import signal
 import socket
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import ExitStack, suppress
 from functools import partial
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from distinv._util import platforms
@@ -30,6 +31,7 @@ from distinv.cli.options import (
     run_on,
     servers_of,
     transport_of,
+    utf8_path,
 )
 from distinv.cli.output import print_json
 from distinv.cli.problems import DONE, ServerStopped
@@ -38,6 +40,7 @@ from distinv.cli.serving.background import output_in_background
 if TYPE_CHECKING:
     from anyio.abc import TaskGroup
 
+    from distinv.backups.status import BackupStatus
     from distinv.runtime.cluster import Cluster
 
 
@@ -64,6 +67,13 @@ def add_to(commands: Commands) -> None:
         help="also serve the live page and the HTTP API, on loopback only; if the server has a "
         "key, every visitor needs a credential. Without PORT, it uses 8080 if that is free "
         "(default: no page)",
+    )
+    parser.add_argument(
+        "--backups",
+        metavar="DIR",
+        type=utf8_path,
+        help="take a verified backup each day, and keep the newest 14 in DIR, which should be on "
+        "another disk (default: no backups)",
     )
     parser.add_argument("--name", help="server name (default: the last component of DIR)")
     parser.add_argument(
@@ -135,6 +145,10 @@ def add_to(commands: Commands) -> None:
 def run(options: argparse.Namespace) -> int:
     with output_in_background(), ExitStack() as stack:
         set_up_log(options)
+        if options.backups is not None:
+            from distinv.backups.schedule import check_destination
+
+            check_destination(options.backups, Path(options.data), options.storage)
         page_socket = None
         if options.web is not None:
             from distinv.cli.serving.page import listen_for_page
@@ -198,14 +212,31 @@ async def _serve(
                 group.start_soon(_stop_on_signal, signals, cluster, group)
                 if options.until_stdin_closes:
                     group.start_soon(_stop_on_end_of_input, cluster)
+                read_backup_status = _start_backups(group, cluster, options)
                 if page_socket is not None:
-                    group.start_soon(PageSupervisor(page_socket, cluster, options).run)
+                    page = PageSupervisor(page_socket, cluster, options, read_backup_status)
+                    group.start_soon(page.run)
                 group.start_soon(_announce_ready, options, cluster)
                 try:
                     await cluster.serve()
                 except Exception as error:  # The traceback has already been logged.
                     raise ServerStopped(str(error) or repr(error)) from None
             _announce(options, "stopped", cluster)
+
+
+def _start_backups(
+    group: TaskGroup, cluster: Cluster, options: argparse.Namespace
+) -> Callable[[], BackupStatus]:
+    """Start any daily backups, and return a function that returns their current status."""
+    from distinv.backups.status import BackupStatus
+
+    if options.backups is None:
+        return lambda: BackupStatus(folder="")
+    from distinv.backups.schedule import DailyBackups
+
+    backups = DailyBackups(cluster, Path(options.data), options.backups)
+    group.start_soon(backups.run)
+    return lambda: backups.status
 
 
 async def _stop_on_signal(

@@ -97,7 +97,8 @@ def add_to(commands: Commands) -> None:
     add_monitoring(parser)
     add_client(parser)
     describe_default(parser, "--backend", "uvloop if it is installed, otherwise asyncio")
-    parser.set_defaults(run=run, backend="uvloop" if find_spec("uvloop") else "asyncio")
+    backend = "uvloop" if find_spec("uvloop") else "asyncio"
+    parser.set_defaults(run=run, backend=backend, read_backup_status=None)
 
 
 def run(options: argparse.Namespace) -> int:
@@ -217,6 +218,7 @@ async def _serve(
             stock=stock,
             **access,
         )
+        app.state.read_backup_status = options.read_backup_status
         server = http_server(_continuing_traces(app) if options.traces else app, signal.SIGTERM)
         is_open = not access["needs_credential"]
         who = "for programs on this machine" if is_open else "for clients with a credential"

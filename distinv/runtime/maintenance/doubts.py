@@ -35,12 +35,12 @@ def with_warning(info: BackupInfo, warning: str) -> BackupInfo:
 
 def warn_if_empty(info: BackupInfo) -> BackupInfo:
     """Warn if the file has no items. The seq cannot show this, because rejected sales raise it."""
-    if read_with(info.path, _has_items):
+    if read_with(info.path, has_items):
         return info
     return with_warning(info, _EMPTY)
 
 
-def _has_items(database: Database) -> bool:
+def has_items(database: Database) -> bool:
     return database.execute("SELECT 1 FROM items LIMIT 1").fetchone() is not None
 
 

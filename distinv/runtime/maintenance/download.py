@@ -96,8 +96,15 @@ async def download_backup(
         Unavailable: The cluster has no quorum, or its servers stopped answering.
         VersionMismatch: The servers are too old.
     """
+    return await download_leaving_room(client, path, spare_bytes=0, timeout=timeout)
+
+
+async def download_leaving_room(
+    client: InventoryClient, path: Path, *, spare_bytes: int, timeout: float | None = None
+) -> BackupInfo:
+    """Like `download_backup`, but raise StorageError unless `spare_bytes` would stay free."""
     with reporting_os_errors(path), staging(path) as copy:
-        download = _Download(client, _Sink(copy, path), timeout)
+        download = _Download(client, _Sink(copy, path, spare_bytes), timeout)
         with download.listening():
             info = download.warn_of_namesakes(await download.run())
         await anyio.to_thread.run_sync(publish, copy, path)
@@ -118,9 +125,10 @@ class _SenderFailed(Exception):
 class _Sink:
     """The file that receives the chunks. Its methods raise OSError."""
 
-    def __init__(self, path: Path, target: Path) -> None:
+    def __init__(self, path: Path, target: Path, spare_bytes: int) -> None:
         self.path = path
         self._target = target
+        self._spare_bytes = spare_bytes
         self._head: SnapshotHead | None = None
 
     def resume(self) -> tuple[SnapshotHead, int] | None:
@@ -130,8 +138,9 @@ class _Sink:
         self.path.write_bytes(b"")
         self._head = head
         free = shutil.disk_usage(self.path).free
-        if free < head.size_bytes:
-            reason = f"the backup needs {head.size_bytes / 1e6:,.1f} MB, {free / 1e6:,.1f} are free"
+        needed = head.size_bytes + self._spare_bytes
+        if free < needed:
+            reason = f"the backup needs {needed / 1e6:,.1f} MB, {free / 1e6:,.1f} are free"
             raise OSError(errno.ENOSPC, reason, str(self._target))
 
     def write(self, offset: int, data: bytes) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator
+from datetime import UTC, datetime
 from itertools import islice
 from typing import NamedTuple, get_args
 
@@ -13,6 +14,7 @@ from starlette.responses import Response
 from distinv.api.stock_copy import Order, Selection, StockCopy
 from distinv.errors import DistinvError
 from distinv.model import MAIN, Change, ChangeLine, Item
+from distinv.web.page import backups
 from distinv.web.page.booked_rows import SIDE_EFFECTS
 from distinv.web.page.compat.claims import leaves_claim
 from distinv.web.page.listing import ROWS, FilteredRows, Row, cooperatively, page_number
@@ -71,7 +73,9 @@ async def _overview(visit: Visit) -> Response:
     elections = await _elections(visit)
     copy = visit.stock.copy
     chosen = _filter(visit)
-    visit.stop_if_unchanged(copy.position, elections)
+    backup_status = backups.status_of(visit)
+    is_backup_overdue = backup_status is not None and backup_status.is_overdue(datetime.now(UTC))
+    visit.stop_if_unchanged(copy.position, elections, backup_status, is_backup_overdue)
     scanned = copy.scanned(chosen.text)
     # A scan into the search field opens its item, unless the text also matches other items.
     if scanned and Filter(chosen.text, "all", "").total(copy) == 1:
@@ -93,6 +97,9 @@ async def _overview(visit: Visit) -> Response:
         states_stock=_states_stock,
         servers_are_well=_are_servers_well(visit),
         elections=elections,
+        backup_status=backup_status,
+        is_backup_overdue=is_backup_overdue,
+        may_back_up=backups.may_back_up(visit),
     )
 
 

@@ -1,0 +1,238 @@
+"""Decide when a server's daily backup is due, start it, and keep its status.
+
+No failure here may stop or stall the server. The folder can be on a slow or missing disk, so only
+worker threads and the job's process touch it.
+"""
+
+from __future__ import annotations
+
+import logging
+import subprocess
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from datetime import UTC, datetime, timedelta
+from functools import partial
+from pathlib import Path
+from typing import NamedTuple, TypeVar
+
+import anyio
+import anyio.to_thread
+import msgspec
+from msgspec.structs import replace
+
+from distinv._util.children import start_module
+from distinv._util.paths import real_path
+from distinv.backups import job
+from distinv.backups.folder import BackupFile, BackupFolder
+from distinv.backups.status import BackupStatus
+from distinv.errors import ConfigError, DistinvError
+from distinv.runtime.cluster import Cluster, is_up_to_date
+from distinv.runtime.snapshots import STORE_FILE
+
+LOGGER = logging.getLogger("distinv")
+
+T = TypeVar("T")
+
+_CHECK_EVERY_S = 10
+_POLL_S = 0.1
+_JOB_TIMEOUT_S = 12 * 3600
+"""A job that hangs keeps the store's write-ahead log from being reset, so it must end."""
+_DAY = timedelta(days=1)
+_GRACE = timedelta(hours=1)
+"""Time that a due backup may take before the page calls it overdue."""
+_CLOCK_CHANGE = timedelta(hours=2)
+"""A backup can be dated this far ahead without being misdated, as when summer time ends."""
+_FIRST_UPLOAD = timedelta(minutes=2)
+"""Longest time for which a first backup waits until a stock list is completely booked."""
+_LOG_EVERY = timedelta(hours=1)
+_PAUSE_FACTOR = 10
+"""A job without a file is followed by a pause of this many times its duration."""
+_PAUSE_MAX = timedelta(hours=1)
+
+
+async def run_in_process(request: job.Job) -> job.Outcome:
+    """Run a job in a child process, which is killed if this task is cancelled. Raises OSError."""
+    process = start_module(job.__name__, stdout=subprocess.PIPE)
+    assert process.stdin is not None
+    assert process.stdout is not None
+    with process.stdin, process.stdout:
+        try:
+            process.stdin.write(request.encode() + b"\n")
+            with anyio.move_on_after(_JOB_TIMEOUT_S):
+                while process.poll() is None:
+                    await anyio.sleep(_POLL_S)
+        finally:
+            if process.poll() is None:
+                process.kill()
+                with suppress(subprocess.TimeoutExpired):  # A failing disk can delay its end.
+                    process.wait(_POLL_S)
+        if process.returncode != 0:
+            return job.Outcome(problem="its process crashed, hung or was killed")
+        return msgspec.json.decode(await _in_thread(process.stdout.read), type=job.Outcome)
+
+
+class _Pause(NamedTuple):
+    start: datetime
+    length: timedelta
+
+    def covers(self, now: datetime) -> bool:
+        return self.start <= now < self.start + self.length
+
+
+class DailyBackups:
+    def __init__(
+        self,
+        cluster: Cluster,
+        data_dir: Path,
+        path: Path,
+        *,
+        clock: Callable[[], datetime] = lambda: datetime.now(UTC),
+        run_job: Callable[[job.Job], Awaitable[job.Outcome]] = run_in_process,
+    ) -> None:
+        self._cluster = cluster
+        self._data_dir = data_dir.absolute()
+        self._path = path.absolute()
+        self._clock = clock
+        self._run_job = run_job
+        self._needed_since = clock()
+        """The server's start, or the last time at which the shop was seen without stock."""
+        self._empty_at_seq = 0
+        """The last seq at which the shop is known to have had no stock."""
+        self._previous_seq: int | None = None
+        self._busy_since: datetime | None = None
+        self._pause = _Pause(clock(), timedelta(0))
+        self._logged_at: datetime | None = None
+        """The time at which the current failure was last logged."""
+        self.status = BackupStatus(str(self._path), overdue_at=self._needed_since + _GRACE)
+
+    async def run(self) -> None:
+        """Take the backups until this task is cancelled."""
+        try:
+            await self._cluster.ready()
+        except Exception:  # The server has failed, and `serve` reports that.
+            return
+        while True:
+            await self.check()
+            await anyio.sleep(_CHECK_EVERY_S)
+
+    async def check(self) -> None:
+        """Take a backup if one is due, and update the status."""
+        try:
+            await self._check()
+        except (OSError, DistinvError) as error:
+            self._fail(job.describe(error))
+        except Exception as error:  # Not even a bug in the backups may stop the server.
+            self._fail(repr(error))
+
+    async def _check(self) -> None:
+        server = self._cluster.status()
+        is_current = is_up_to_date(self._cluster)
+        folder = BackupFolder(self._path, server.cluster_name, server.cluster_id, server.node)
+        is_empty = server.seq == self._empty_at_seq
+        if is_empty:
+            self._needed_since = self._clock()
+        await _in_thread(folder.create)
+        files = await self._survey(folder)
+        if is_current and files and server.seq < files[-1].seq:
+            await _in_thread(folder.keep_all)
+            self._warn_of_lost_history(f"its seq is {server.seq}, and not {files[-1].seq}")
+            files = await self._survey(folder)
+
+        if is_empty or self._recent(files) is not None:
+            self._succeed()
+        elif not self._must_wait(server.seq, is_first=not files):
+            await self._back_up(folder, server.seq)
+        self._previous_seq = server.seq
+
+    def _recent(self, files: list[BackupFile]) -> BackupFile | None:
+        """Return the newest backup unless it is a day old, or is dated in the future."""
+        now = self._clock()
+        for file in reversed(files):
+            if file.seq == files[-1].seq and -_CLOCK_CHANGE < now - file.taken_at < _DAY:
+                return file
+        return None
+
+    def _must_wait(self, seq: int, *, is_first: bool) -> bool:
+        """Return whether a due backup must wait for a pause to end, or for an upload."""
+        now = self._clock()
+        if self._pause.covers(now):
+            return True
+        if not is_first or self._previous_seq in (None, seq):
+            self._busy_since = None
+            return False
+        self._busy_since = self._busy_since or now
+        return abs(now - self._busy_since) < _FIRST_UPLOAD
+
+    async def _back_up(self, folder: BackupFolder, seq: int) -> None:
+        await _in_thread(partial(folder.check_room, self._data_dir / STORE_FILE))
+        kept_before = self.status.kept
+        began_at = self._clock()
+        outcome = await self._run_job(job.Job(self._data_dir, folder, began_at))
+        if outcome.file_name:
+            LOGGER.info("backed up to %s", self._path / outcome.file_name)
+        else:
+            ended_at = self._clock()
+            self._pause = _Pause(ended_at, min((ended_at - began_at) * _PAUSE_FACTOR, _PAUSE_MAX))
+        if outcome.is_empty:
+            self._empty_at_seq = seq
+        if outcome.problem:
+            self._fail(outcome.problem)
+        else:
+            self._succeed()
+        await self._survey(folder)
+        if self.status.kept > kept_before:
+            self._warn_of_lost_history("it has other commands in their place")
+
+    async def _survey(self, folder: BackupFolder) -> list[BackupFile]:
+        """Update the status from the folder, and return the files that are rotated."""
+        files = await _in_thread(folder.files)
+        rotated = [file for file in files if not file.is_kept]
+        newest = self._recent(rotated) or max(rotated, default=None)
+        due_at = self._needed_since
+        if newest is not None:
+            due_at = max(due_at, newest.taken_at + _DAY)
+        self.status = replace(
+            self.status,
+            last_at=newest.taken_at if newest else None,
+            overdue_at=due_at + _GRACE,
+            is_on_data_disk=await _in_thread(partial(folder.is_on_disk_of, self._data_dir)),
+            kept=len(files) - len(rotated),
+        )
+        return rotated
+
+    def _warn_of_lost_history(self, evidence: str) -> None:
+        self.status = replace(self.status, has_lost_history=True)
+        LOGGER.warning(
+            "the inventory lacks changes that its newest backup has (%s), so its stock may be "
+            "wrong. Was %s replaced with an older copy? The existing backups are now named "
+            "*.kept.backup, and will never be deleted. To get the changes back, restore the "
+            "newest of them from %s (docs/run/recovery.md)",
+            evidence,
+            self._data_dir,
+            self._path,
+        )
+
+    def _succeed(self) -> None:
+        self.status = replace(self.status, problem="")
+        self._logged_at = None
+
+    def _fail(self, problem: str) -> None:
+        self.status = replace(self.status, problem=problem)
+        now = self._clock()
+        if self._logged_at is None or abs(now - self._logged_at) >= _LOG_EVERY:
+            self._logged_at = now
+            LOGGER.error("the daily backup has failed, and will be tried again: %s", problem)
+
+
+def check_destination(path: Path, data_dir: Path, storage: str) -> None:
+    """Raise ConfigError if a server with these options could never take a backup."""
+    if storage == "memory":
+        raise ConfigError("--backups needs data on a disk; omit it, or omit --storage memory")
+    if Path(real_path(path)).is_relative_to(real_path(data_dir)):
+        raise ConfigError(
+            f"--backups {path} is inside the data directory; choose a directory on another disk"
+        )
+
+
+async def _in_thread(call: Callable[[], T]) -> T:
+    return await anyio.to_thread.run_sync(call, abandon_on_cancel=True)

@@ -1,0 +1,26 @@
+"""The state of a server's daily backups, as its live page shows it."""
+
+from __future__ import annotations
+
+from datetime import datetime
+
+import msgspec
+
+
+class BackupStatus(msgspec.Struct, frozen=True):
+    folder: str = ""
+    """The directory of the backups, or "" if the server takes none."""
+    last_at: datetime | None = None
+    """The time of the newest backup, if one is known."""
+    overdue_at: datetime | None = None
+    """The time by which the next backup should exist."""
+    problem: str = ""
+    """The reason why the latest attempt failed, or "" if it did not."""
+    is_on_data_disk: bool = False
+    kept: int = 0
+    """Number of backups that are exempt from rotation, because the data lacks their history."""
+    has_lost_history: bool = False
+    """Whether backups have been made exempt since the server started."""
+
+    def is_overdue(self, now: datetime) -> bool:
+        return self.overdue_at is not None and now > self.overdue_at
