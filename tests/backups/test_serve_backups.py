@@ -79,8 +79,7 @@ def digest_of(page, url):
 def test_shop_of_the_quick_start_survives_the_loss_of_its_data(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
-    start, restore, start_again, _demo = shop_commands()
-    assert start_again == start
+    start, restore, _demo = shop_commands()
     data = Path(start[start.index("--data") + 1])
     folder = Path(start[start.index("--backups") + 1])
     beacon_port = free_port()
@@ -130,7 +129,7 @@ def test_shop_of_the_quick_start_survives_the_loss_of_its_data(tmp_path, monkeyp
         for backup in on_stick, daily:
             shutil.rmtree(data)
             assert main([restore[0], str(backup), *restore[2:]]) == 0
-            with started(start_again, beacon_port) as url:
+            with started(start, beacon_port) as url:
                 page.goto(url)
                 expect(page.locator("#articles td b")).to_have_text(["39", "12"], timeout=60_000)
                 assert digest_of(page, url) == digest
