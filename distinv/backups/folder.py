@@ -5,8 +5,8 @@ A file's name has everything that rotation needs, because copying a folder chang
     shop-2027-01-04-081500-3d9d9a4510d491ee-5b1c09aa-seq48210.backup
 
 The parts are the cluster's name, the local time, the cluster's id, the start of the server's id and
-the seq. Invariant: rotation deletes only files with this pattern and with both ids of the running
-server. Renaming a file therefore exempts it.
+the seq. Invariant: rotation deletes only files with this pattern, and with the name and both ids of
+the running server. Renaming a file therefore exempts it.
 """
 
 from __future__ import annotations
@@ -26,8 +26,8 @@ from distinv.inventory.database.read_only import side_file
 ROTATED_MAX = 14
 _TIME_FORMAT = "%Y-%m-%d-%H%M%S"
 _NAME = re.compile(
-    r"[\w-]+-(?P<time>\d{4}-\d\d-\d\d-\d{6})-(?P<ids>[0-9a-f]{16}-[0-9a-f]{8})-seq(?P<seq>\d+)"
-    r"(?P<kept>\.kept)?\.backup"
+    r"(?P<name>.+)-(?P<time>\d{4}-\d\d-\d\d-\d{6})-(?P<cluster>[0-9a-f]{16})-(?P<node>[0-9a-f]{8})"
+    r"-seq(?P<seq>\d+)(?P<kept>\.kept)?\.backup"
 )
 _CLUSTER_NAME_CHARS_MAX = 40
 _SPARE_BYTES_MAX = 10**9
@@ -52,14 +52,17 @@ class BackupFolder:
     node_id: int
 
     @property
-    def _ids(self) -> str:
-        node = f"{self.node_id:016x}"
-        return f"{self.cluster_id:016x}-{node[:8]}"
+    def _cluster(self) -> str:
+        return f"{self.cluster_id:016x}"
+
+    @property
+    def _node(self) -> str:
+        return f"{self.node_id:016x}"[:8]
 
     def new_path(self, seq: int, now: datetime) -> Path:
         name = safe_name(self.cluster_name)
         time = now.astimezone().strftime(_TIME_FORMAT)
-        return self.path / f"{name}-{time}-{self._ids}-seq{seq}.backup"
+        return self.path / f"{name}-{time}-{self._cluster}-{self._node}-seq{seq}.backup"
 
     def create(self) -> None:
         """Create the folder but not its parents, whose absence suggests an unplugged disk."""
@@ -68,16 +71,24 @@ class BackupFolder:
             raise FileNotFoundError(errno.ENOENT, reason, str(self.path.parent))
         self.path.mkdir(mode=0o700, exist_ok=True)
 
+    def _names(self) -> list[re.Match[str]]:
+        """Return the parsed names of the backups of all clusters that have this one's name."""
+        matches = [_NAME.fullmatch(path.name) for path in self.path.iterdir()]
+        return [each for each in matches if each and each["name"] == safe_name(self.cluster_name)]
+
+    def has_other_cluster(self) -> bool:
+        return any(name["cluster"] != self._cluster for name in self._names())
+
     def files(self) -> list[BackupFile]:
         """Return this server's backups of its cluster, oldest first."""
         files = []
-        for path in self.path.iterdir():
-            match = _NAME.fullmatch(path.name)
-            if match is None or match["ids"] != self._ids:
+        for name in self._names():
+            if name["cluster"] != self._cluster or name["node"] != self._node:
                 continue
             with suppress(ValueError):  # A name with an impossible date is not one of ours.
-                taken_at = datetime.strptime(match["time"], _TIME_FORMAT).astimezone()
-                files.append(BackupFile(int(match["seq"]), taken_at, path, bool(match["kept"])))
+                taken_at = datetime.strptime(name["time"], _TIME_FORMAT).astimezone()
+                path = self.path / name.string
+                files.append(BackupFile(int(name["seq"]), taken_at, path, bool(name["kept"])))
         return sorted(files)
 
     def rotated_files(self) -> list[BackupFile]:
@@ -100,7 +111,9 @@ class BackupFolder:
             file.path.unlink(missing_ok=True)
 
     def is_on_disk_of(self, data_dir: Path) -> bool:
-        return self.path.stat().st_dev == data_dir.stat().st_dev
+        """Return whether the folder is on the same disk, or would be if it were created."""
+        existing = next(path for path in (self.path, *self.path.parents) if path.exists())
+        return existing.stat().st_dev == data_dir.stat().st_dev
 
     def check_room(self, store: Path) -> None:
         """Raise OSError unless a copy of the store fits, and leaves enough room for its server."""

@@ -6,6 +6,7 @@ worker threads and the job's process touch it.
 
 from __future__ import annotations
 
+import errno
 import logging
 import subprocess
 from collections.abc import Awaitable, Callable
@@ -98,6 +99,7 @@ class DailyBackups:
         """The server's start, or the last time at which the shop was seen without stock."""
         self._empty_at_seq = 0
         """The last seq at which the shop is known to have had no stock."""
+        self._has_seen_other_disk = False
         self._previous_seq: int | None = None
         self._busy_since: datetime | None = None
         self._pause = _Pause(clock(), timedelta(0))
@@ -131,7 +133,7 @@ class DailyBackups:
         is_empty = server.seq == self._empty_at_seq
         if is_empty:
             self._needed_since = self._clock()
-        await _in_thread(folder.create)
+        await self._prepare(folder)
         files = await self._survey(folder)
         if is_current and files and server.seq < files[-1].seq:
             await _in_thread(folder.keep_all)
@@ -143,6 +145,21 @@ class DailyBackups:
         elif not self._must_wait(server.seq, is_first=not files):
             await self._back_up(folder, server.seq)
         self._previous_seq = server.seq
+
+    async def _prepare(self, folder: BackupFolder) -> None:
+        """Create the folder, unless an unmounted disk has left only its empty mount point."""
+        is_on_data_disk = await _in_thread(partial(folder.is_on_disk_of, self._data_dir))
+        if is_on_data_disk and self._has_seen_other_disk:
+            raise OSError(errno.ENODEV, "its disk is no longer mounted", str(self._path))
+        await _in_thread(folder.create)
+        if is_on_data_disk and not self.status.is_on_data_disk:
+            LOGGER.warning(
+                "the backups in %s are on the same disk as the data, so one failure would take "
+                "both. Use a directory on another disk, or check that its disk is mounted",
+                self._path,
+            )
+        self._has_seen_other_disk = not is_on_data_disk
+        self.status = replace(self.status, is_on_data_disk=is_on_data_disk)
 
     def _recent(self, files: list[BackupFile]) -> BackupFile | None:
         """Return the newest backup unless it is a day old, or is dated in the future."""
@@ -195,7 +212,7 @@ class DailyBackups:
             self.status,
             last_at=newest.taken_at if newest else None,
             overdue_at=due_at + _GRACE,
-            is_on_data_disk=await _in_thread(partial(folder.is_on_disk_of, self._data_dir)),
+            has_other_cluster=await _in_thread(folder.has_other_cluster),
             kept=len(files) - len(rotated),
         )
         return rotated
@@ -205,8 +222,8 @@ class DailyBackups:
         LOGGER.warning(
             "the inventory lacks changes that its newest backup has (%s), so its stock may be "
             "wrong. Was %s replaced with an older copy? The existing backups are now named "
-            "*.kept.backup, and will never be deleted. To get the changes back, restore the "
-            "newest of them from %s (docs/run/recovery.md)",
+            "*.kept.backup, and will never be deleted. They are in %s; see "
+            '"Daily backups" in docs/run/operations.md',
             evidence,
             self._data_dir,
             self._path,

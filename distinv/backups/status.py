@@ -17,6 +17,8 @@ class BackupStatus(msgspec.Struct, frozen=True):
     problem: str = ""
     """The reason why the latest attempt failed, or "" if it did not."""
     is_on_data_disk: bool = False
+    has_other_cluster: bool = False
+    """Whether the folder has backups of another cluster of this name, such as a lost one."""
     kept: int = 0
     """Number of backups that are exempt from rotation, because the data lacks their history."""
     has_lost_history: bool = False

@@ -123,6 +123,8 @@ async def test_emptied_shop_gives_no_file_that_could_replace_a_good_one(shop):
     response = await shop.post("/ui/backup")
     assert response.status == 409
     assert b"nothing to back up" in response.body
+    report(shop, folder="backups", has_other_cluster=True)
+    assert "backups of an earlier one" in await shop.text("/")
 
 
 async def test_download_does_not_fill_the_disk(shop, monkeypatch):

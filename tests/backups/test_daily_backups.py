@@ -98,9 +98,12 @@ async def test_twenty_days_leave_the_newest_fourteen_backups(shop):
     async with shop.open():
         await shop.stock_up()
         (shop.folder / "shop-2020-01-01.backup").write_text("the owner's file")
+        first = shop.files()[1]
+        renamed = first.rename(first.with_name(f"year-end-{first.name}"))
         await shop.trade(days=20)
         digest = (await shop.client.digest()).value
-    foreign, *own = shop.files()
+    foreign, *own, kept = shop.files()
+    assert kept == renamed
     assert foreign.read_text() == "the owner's file"
     assert [summarize(path).seq for path in own] == list(range(9, 23))
     assert own[-1].name.startswith(f"shop-{shop.now.astimezone():%Y-%m-%d}-")
@@ -172,6 +175,7 @@ async def test_restored_or_emptied_shop_displaces_no_backup(shop, is_restored):
     async with shop.open():
         await shop.wait(DAY)
         assert len(shop.files()) == 3 + 2 * is_restored
+        assert shop.backups.status.has_other_cluster
         await shop.stock_up()
         await shop.trade(days=15)
     assert set(originals) < set(shop.files())
@@ -260,6 +264,21 @@ async def test_missing_disk_is_reported_and_tried_again(shop, caplog):
         await shop.wait(timedelta(minutes=1))
     assert len(shop.files()) == 1
     assert shop.backups.status.problem == ""
+
+
+async def test_unmounted_disk_is_not_replaced_by_its_mount_point(shop, monkeypatch, caplog):
+    with monkeypatch.context() as mounted:
+        mounted.setattr(folder.BackupFolder, "is_on_disk_of", lambda *_: False)
+        async with shop.open():
+            await shop.stock_up()
+            shutil.rmtree(shop.folder)
+            mounted.undo()
+            await shop.trade(days=1)
+    assert "no longer mounted" in shop.backups.status.problem
+    assert not shop.folder.exists()
+    async with shop.open():
+        await shop.trade(days=1)
+    assert caplog.text.count("on the same disk as the data") == 1
 
 
 def report_little_space(patch):
