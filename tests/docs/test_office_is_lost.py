@@ -31,8 +31,8 @@ PATIENCE_S = 90
 
 
 def command_in(page: str, heading: str, words: str) -> str:
-    """Return the arguments of the first command in a section that contains `words`."""
-    section = (MANUAL / page).read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
+    """Return the arguments of the first command after a heading that contains `words`."""
+    section = (MANUAL / page).read_text().split(f"## {heading}\n")[1].split("\n## ")[0]
     commands: list[str] = re.findall(r"(?:`|\$ )distinv ([^`\n]+)", section)
     return next(command for command in commands if words in command)
 
@@ -145,7 +145,7 @@ def start_old_office(chain: Chain) -> None:
 
 
 def join_new_server(chain: Chain, host: str) -> None:
-    chain.serve(host, step("--data office-1").replace("office-1", host))
+    chain.serve(host, step(f"--data {host}"))
     chain.wait_for("till", lambda status: host in [each["name"] for each in status["servers"]])
 
 
@@ -161,7 +161,6 @@ def test_new_office_is_discovered_and_reports_the_old_one(chain: Chain) -> None:
     chain.wait_for("pc", has_current_copy)
 
     chain.switch_off(*OLD_OFFICE, "branch-1")
-    chain.attempt("branch-1", step("recover"))
     chain.run("branch-1", step("--force"))
     chain.serve("branch-1", step("--never-vote"))
     chain.run("pc", f"ship MUG=3 --timeout 60 --discovery beacon --servers {HOSTS['branch-1']}")
