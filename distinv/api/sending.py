@@ -21,10 +21,12 @@ from distinv.api.values import reading_replayed_result
 from distinv.api.warnings.corrections import warn_of_doubtful_corrections
 from distinv.api.warnings.ended_reservations import warn_if_ended, warn_of_ended_receipt
 from distinv.api.warnings.open_orders import explain_open_orders
+from distinv.api.warnings.overwritten import explain_sold_units, warn_if_overwritten
 from distinv.api.warnings.reopened_locations import warn_if_reopened
 from distinv.api.warnings.unused_times import may_ignore_time, warn_of_unused_times
 from distinv.errors import CountBelowCommitted, InsufficientStock
 from distinv.inventory.protocol import commands
+from distinv.inventory.protocol.kinds import Kind
 from distinv.model import Count, Receipt, Reservation
 
 T = TypeVar("T")
@@ -45,8 +47,11 @@ async def send(backend: Backend, call: Call[T], timeout: Timeout) -> T:
             value = await backend.send(call, timeout)
     except (InsufficientStock, CountBelowCommitted) as error:
         await explain_open_orders(backend, call.operations, error, timeout)
+        explain_sold_units(call.operations, error)
         raise
     if isinstance(value, Receipt):
+        if any(operation.kind == Kind.REVERSE for operation in call.operations):
+            await warn_if_overwritten(backend, call, value, timeout)
         if value.already_counted:
             await warn_of_doubtful_corrections(backend, call, value)
         if value.replayed:

@@ -95,7 +95,7 @@ async def _sale_warning(
     # Another `reverse` is the right advice only if it would return nothing but the sale.
     can_repeat = is_alone and all(map(_is_sale, original.entries))
     start_of_call = f"reverse({seq}" if can_repeat else "receive(lines"
-    return _NOT_RESTOCKED.format(seq=seq, skus=_listed(skus), start_of_call=start_of_call)
+    return _NOT_RESTOCKED.format(seq=seq, skus=listed(skus), start_of_call=start_of_call)
 
 
 async def _delivery_warning(
@@ -105,7 +105,7 @@ async def _delivery_warning(
     skus = original.skus_among(kept_in, _is_delivery)
     if not skus:
         return None
-    return _NOT_REMOVED.format(seq=seq, skus=_listed(skus), own_seq=receipt.seq)
+    return _NOT_REMOVED.format(seq=seq, skus=listed(skus), own_seq=receipt.seq)
 
 
 def _is_sale(entry: LedgerEntry) -> bool:
@@ -131,7 +131,7 @@ async def _look_up(backend: Backend, seq: int, skus: set[str]) -> _Original:
     return _Original([entry for entry in page if entry.kind not in _DERIVED], is_complete)
 
 
-def _listed(skus: set[str]) -> str:
+def listed(skus: set[str]) -> str:
     named = ", ".join(map(repr, sorted(skus)[:_SKUS_NAMED_MAX]))
     if len(skus) > _SKUS_NAMED_MAX:
         named += " and more"

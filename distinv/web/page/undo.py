@@ -11,8 +11,9 @@ from starlette.responses import Response
 from distinv.api import query_builders
 from distinv.api.backend import backend_of
 from distinv.api.many_lists import rows_of_each
+from distinv.api.warnings.overwritten import overwrites_since
 from distinv.errors import DistinvError, InsufficientStock, NotFound
-from distinv.model import Item, Line
+from distinv.model import MAIN, Item, LedgerEntry, Line
 from distinv.web.page import header, reporting
 from distinv.web.page.booked_rows import SIDE_EFFECTS, BookedRow, combined
 from distinv.web.page.booking import Booking, read_booking
@@ -142,6 +143,14 @@ async def _may_be_counted(visit: Visit, booking: Booking) -> bool:
     return False
 
 
+async def _unconfirmed_overwrites(visit: Visit, booking: Booking) -> list[LedgerEntry]:
+    """Return the figures that have replaced the booking's stock, unless the visitor knows them."""
+    if visit.form.get("overwritten") or reporting.is_confirmed(visit):
+        return []
+    levels = [(line.sku, line.location or MAIN) for line in booking.lines]
+    return await overwrites_since(backend_of(visit.client), booking.seq, levels)
+
+
 def _is_move_off_sale(visit: Visit, booking: Booking) -> bool:
     """Return whether a booking moved goods to a location that is not sellable, such as a truck.
 
@@ -167,6 +176,8 @@ async def _undo(visit: Visit) -> Response:
             return visit.redirect(visit.back(), undone=seq)
         if not answer and booking.is_sale and await _may_be_counted(visit, booking):
             return visit.render("undo", shortages=(), may_retry=False, sale=booking)
+        if answer != "yes" and (overwrites := await _unconfirmed_overwrites(visit, booking)):
+            return visit.render("undo", shortages=(), may_retry=False, overwrites=overwrites)
         key = booking.undo_key or new_key()
         if answer == "yes":
             undo_seq, needs_recount = await _take_back(visit, booking, None, key)

@@ -1,0 +1,121 @@
+"""The warning for a correction at a level that a plain `set_on_hand` has overwritten since.
+
+The servers subtract the correction from the new figure. If that figure came from a stock list that
+was right, the stock is then wrong.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import partial
+from typing import Any
+
+from distinv.api import query_builders
+from distinv.api.arguments import Timeout
+from distinv.api.backend import Backend
+from distinv.api.builders.base import Call
+from distinv.api.many_lists import rows_of_each
+from distinv.api.warnings.corrections import SALES, listed
+from distinv.api.warnings.delivery import warn_caller
+from distinv.api.warnings.details import short_timeout
+from distinv.errors import DistinvError
+from distinv.inventory.protocol import reasons
+from distinv.inventory.protocol.commands import NeverLate, Operation, Reverse, ReverseLines
+from distinv.model import LedgerEntry, Receipt
+
+_ENTRIES_MAX = 20_000
+"""The search ends here, so that the reversal of a very old command still returns promptly."""
+_OVERWRITTEN = (
+    "reversing seq {seq} has changed the stock of {skus}, although a stock list or set_on_hand "
+    "has replaced that stock since, at seq {overwrite}; if that figure was right, undo this "
+    "command by reversing seq {own_seq}"
+)
+_SOLD_SINCE = (
+    "If that command was a mistake, pass happened=True, or --happened on the command line. The "
+    "units that are no longer there then become a shortfall."
+)
+
+
+async def overwrites_since(
+    backend: Backend,
+    seq: int,
+    levels: Sequence[tuple[str, str]],
+    *,
+    of_sales: bool = True,
+    timeout: float | None = None,
+) -> list[LedgerEntry]:
+    """Return the last overwrite of each level at which a command's movement has been replaced.
+
+    Each level is a SKU and a location. Without `of_sales`, a sale has no such levels.
+    """
+    builds = [
+        partial(query_builders.ledger, sku=sku, location=location, since=seq, timeout=timeout)
+        for sku, location in levels
+    ]
+    overwrites: dict[int, list[LedgerEntry]] = {}
+    read = 0
+    async for index, entry in rows_of_each(backend, builds):
+        if entry.seq == seq:
+            if entry.kind in SALES and not of_sales:
+                return []
+            # The servers themselves refuse to reverse a figure that has been replaced.
+            if entry.kind not in ("set_on_hand", "apply_count"):
+                overwrites.setdefault(index, [])
+        elif index not in overwrites:
+            continue
+        elif entry.kind == "reverse":
+            overwrites[index] = [each for each in overwrites[index] if each.seq != entry.reverses]
+        elif entry.kind in ("set_on_hand", "apply_count"):
+            overwrites[index].append(entry)
+        read += 1
+        if read > _ENTRIES_MAX:
+            break
+    latest = [entries[-1] for entries in overwrites.values() if entries]
+    return [each for each in latest if each.kind == "set_on_hand" and each.reason != reasons.COUNT]
+
+
+async def warn_if_overwritten(
+    backend: Backend, call: Call[Any], receipt: Receipt, timeout: Timeout
+) -> None:
+    """Warn of each correction that has changed an overwritten level. This never raises."""
+    if backend.claims is not None and not backend.claims.may("read"):
+        return
+    unchanged = {(line.sku, line.location) for line in receipt.already_counted}
+    levels = [(level.sku, level.location) for level in receipt.levels]
+    levels = [level for level in levels if level not in unchanged]
+    for operation in call.operations:
+        if not isinstance(operation, Reverse | ReverseLines) or not _may_correct(operation):
+            continue
+        reason = operation.about.reason.lower()
+        # Any other reversal of a sale is a return, whose goods arrive after the overwrite.
+        of_sales = reason == reasons.CORRECTION or (not reason and isinstance(operation, Reverse))
+        try:
+            found = await overwrites_since(
+                backend, operation.seq, levels, of_sales=of_sales, timeout=short_timeout(timeout)
+            )
+        except DistinvError:  # The reversal has been applied, so its call must not fail here.
+            continue
+        found = [entry for entry in found if entry.seq < receipt.seq]
+        if found:
+            skus = listed({entry.sku for entry in found})
+            values = {"seq": operation.seq, "overwrite": found[0].seq, "own_seq": receipt.seq}
+            warn_caller(_OVERWRITTEN.format(skus=skus, **values))
+
+
+def explain_sold_units(operations: Sequence[Operation], error: DistinvError) -> None:
+    """Name the way out if a correction is refused because some of its units are gone."""
+    if not 0 <= error.operation < len(operations):
+        return
+    operation = operations[error.operation]
+    if not isinstance(operation, Reverse | ReverseLines) or operation.about.has_happened:
+        return
+    if _may_correct(operation):
+        error.add_note(_SOLD_SINCE)
+
+
+def _may_correct(operation: Reverse | ReverseLines) -> bool:
+    if isinstance(operation, ReverseLines) and operation.is_elsewhere:
+        return False
+    if isinstance(operation.about.stated_time, NeverLate):
+        return False
+    return reasons.meaning_of(operation.about.reason) != reasons.RETURNED
