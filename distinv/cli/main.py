@@ -22,7 +22,7 @@ from distinv.cli.cluster import credentials, keys, limits, members, plugins, sta
 from distinv.cli.doctor import command as doctor
 from distinv.cli.files import commands as files
 from distinv.cli.help import HelpFormatter, add_in_groups
-from distinv.cli.inventory import catalog, counts, queries, reservations, stock, watch
+from distinv.cli.inventory import catalog, counts, queries, reservations, stock, undo, watch
 from distinv.cli.maintenance import archive, recovery, salvage, verify
 from distinv.cli.output import LogFormatter, PrintFailed, print_json, printing, say
 from distinv.cli.problems import UNAVAILABLE, USAGE_ERROR, describe, exit_status
@@ -48,6 +48,7 @@ _GROUPS = {
         catalog.add_items,
         catalog.add_locations,
         stock.add_to,
+        undo.add_to,
         catalog.add_reorder_point,
         counts.add_to,
         files.add_to,

@@ -105,7 +105,7 @@ OF_TESTS = {"simulate", "torture", "demo"}
 
 def test_sanitizing_tests_account_for_every_command(distinv: CommandLine) -> None:
     commands = re.findall(r"^  (\w[\w-]*)", distinv("--help").out, re.MULTILINE)
-    known = {*TABLES, *BY_NUMBER, *NO_NAMES, *OF_SERVERS, *OF_TESTS, "top", "shortfalls"}
+    known = {*TABLES, *BY_NUMBER, *NO_NAMES, *OF_SERVERS, *OF_TESTS, "top", "shortfalls", "undo"}
     assert known == set(commands)
 
 
@@ -118,6 +118,9 @@ def test_tables_sanitize_untrusted_names(name: str, shop: CommandLine, output: s
     assert shop("reorder-point", f"{name}=100").status == 0
     for arguments in TABLES.values():
         check(shop(*(part.format(name) for part in arguments)), name)
+    wrong = shop("receive", f"{name}=1", "--location", name, "--reference", name, "--json").json
+    edit = shop("items", "put", name, "--name", f"{name} {output}", "--json").json
+    check(shop("undo", str(wrong["seq"]), str(edit["version"]), "--yes"), name)
     if output == "file":  # On a terminal, `top` would keep drawing until Ctrl-C.
         check(shop("top", name), name)
     opened = shop("count", "open", "--location", name, "--json").json["id"]

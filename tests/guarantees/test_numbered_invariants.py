@@ -99,6 +99,12 @@ distinv/till/booking.py
  6. A dismissed receipt is sent only with approval.
     till/test_till_decisions.py::test_kept_part_of_a_dismissed_receipt_waits_after_a_restore
 
+distinv/api/undoing/__init__.py
+ 1. Every effect of a selected command is taken back or named.
+    undoing/test_undo_random_histories.py::test_undo_gives_the_inventory_without_the_mistakes_or_names_the_item
+ 2. A run can be interrupted or repeated.
+    undoing/test_undo_rules.py::test_interrupted_run_can_be_repeated
+
 distinv/checkout/settlement.py
  1. A command takes effect only if the order is as it was read.
     checkout/test_checkout_faults.py::test_late_command_cannot_change_a_later_basket

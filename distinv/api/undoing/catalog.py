@@ -1,0 +1,231 @@
+"""Find the values that items, locations and reorder points would have without some commands.
+
+The history has only the value after each command. Each field therefore gets a stack of its changes.
+The selected changes at the top of that stack are the ones to take back, and any others stay.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import takewhile
+from typing import Any, NamedTuple
+
+from distinv.api.history.commands import PastCommand, PastEffect
+from distinv.api.undoing.selection import ABOUT, Leftover, is_own
+from distinv.inventory.protocol import commands
+from distinv.inventory.protocol.kinds import Kind
+from distinv.model import MAIN
+
+ITEM_FIELDS = ("name", "unit", "scale", "attributes", "discontinued", "barcodes")
+EXISTS = "exists"
+SELLABLE = "sellable"
+REORDER_POINT = "reorder point"
+_COMPOUND_FIELDS = (EXISTS, "attributes", "barcodes")
+"""A later change of these fields may have carried over a part of the mistake."""
+_ARCHIVED = object()
+"""The value of a field whose last change is no longer in the history."""
+
+
+class Subject(NamedTuple):
+    kind: str
+    """Either "item" or "location"."""
+    name: str
+
+    def __str__(self) -> str:
+        return f"{self.kind} {self.name!r}"
+
+
+class _Change(NamedTuple):
+    seq: int
+    before: Any
+    is_selected: bool
+
+
+class Revert(NamedTuple):
+    """The fields of one item or location that must get their earlier values."""
+
+    subject: Subject
+    current: dict[str, Any]
+    earlier: dict[str, Any]
+    version: int
+    """The version that the item has according to the history, or 0 if it is deleted."""
+    seqs: list[int]
+    """The selected commands that this takes back, oldest first."""
+
+    @property
+    def deletes(self) -> bool:
+        return self.earlier.get(EXISTS) is False
+
+    def visible_changes(self) -> dict[str, Any]:
+        """Return the earlier values that are worth listing."""
+        if EXISTS in self.earlier:
+            return {EXISTS: self.earlier[EXISTS]}
+        return self.earlier
+
+    def operations(self) -> Iterator[commands.Operation]:
+        name = self.subject.name
+        if self.subject.kind == "location":
+            if self.deletes:
+                yield commands.DeleteLocation(name, ABOUT)
+            else:
+                yield commands.PutLocation(name, self.earlier[SELLABLE], ABOUT)
+            return
+        if self.deletes:
+            yield commands.DeleteItem(name, self.version, ABOUT)
+            return
+        if not self.earlier.keys().isdisjoint(ITEM_FIELDS):
+            values = self.current | self.earlier
+            fields = {field: values[field] for field in ITEM_FIELDS}
+            yield commands.PutItemWithBarcodes(name, **fields, if_version=self.version, about=ABOUT)
+        if REORDER_POINT in self.earlier:
+            yield commands.SetThresholds(name, self.earlier[REORDER_POINT], ABOUT)
+
+
+class CatalogHistory:
+    """The changes of the subjects that selected commands have changed."""
+
+    def __init__(self, subjects: set[Subject], *, has_archive: bool) -> None:
+        self._subjects = subjects
+        self._has_archive = has_archive
+        self._values: dict[Subject, dict[str, Any]] = {subject: {} for subject in subjects}
+        self._changes: dict[Subject, dict[str, list[_Change]]] = {each: {} for each in subjects}
+        self._versions: dict[Subject, int] = {}
+        self._last_use: dict[Subject, int] = {}
+        """The last command that is not selected, and has mentioned the subject."""
+
+    def add(self, command: PastCommand, *, is_selected: bool) -> None:
+        is_undo = is_own(command)
+        for effect in command.effects:
+            for subject, field, value in _values_set_by(effect, command.seq):
+                if subject in self._subjects:
+                    self._set(subject, field, value, command.seq, is_selected, is_undo)
+            if effect.item is not None:
+                is_deleted = effect.kind == Kind.DELETE_ITEM
+                self._versions[Subject("item", effect.item.sku)] = 0 if is_deleted else command.seq
+            if not is_selected and not is_undo:
+                for subject in self._subjects.intersection(_mentioned_by(effect)):
+                    self._last_use[subject] = command.seq
+
+    def _value(self, subject: Subject, field: str) -> Any:
+        if field in self._values[subject]:
+            return self._values[subject][field]
+        if subject == Subject("location", MAIN):
+            return _ARCHIVED if self._has_archive and field == SELLABLE else True
+        if self._has_archive:
+            return _ARCHIVED
+        return False if field == EXISTS else None
+
+    def _set(
+        self, subject: Subject, field: str, value: Any, seq: int, is_selected: bool, is_undo: bool
+    ) -> None:
+        before = self._value(subject, field)
+        self._values[subject][field] = value
+        changes = self._changes[subject].setdefault(field, [])
+        # An item's row repeats the fields that its command did not set.
+        if value == before and (is_undo or field not in (REORDER_POINT, SELLABLE)):
+            return
+        if is_undo:
+            for index in reversed(range(len(changes))):
+                if changes[index].before == value:
+                    del changes[index:]
+                    return
+        changes.append(_Change(seq, before, is_selected))
+
+    def plan(self) -> tuple[list[Revert], list[Leftover]]:
+        """Return the reverts, those of locations first, and the changes that stay."""
+        reverts = []
+        leftovers = []
+        for subject in sorted(self._subjects, key=lambda each: (each.kind != "location", each)):
+            revert, reasons = self._plan_for(subject)
+            if revert.earlier:
+                reverts.append(revert)
+            leftovers += reasons
+        return reverts, leftovers
+
+    def _plan_for(self, subject: Subject) -> tuple[Revert, list[Leftover]]:
+        current = self._values[subject]
+        earlier: dict[str, Any] = {}
+        seqs: set[int] = set()
+        leftovers: list[Leftover] = []
+        for field, changes in self._changes[subject].items():
+            on_top = list(takewhile(lambda change: change.is_selected, reversed(changes)))
+            below = changes[: len(changes) - len(on_top)]
+            buried = [change for change in below if change.is_selected]
+            if buried and field in _COMPOUND_FIELDS:
+                reason = f"{subject} has been edited since; check all its details"
+                leftovers.append(Leftover(buried[-1].seq, reason))
+            if not on_top or on_top[-1].before == current[field]:
+                continue
+            if on_top[-1].before is _ARCHIVED:
+                reason = (
+                    f"{subject} stays as it is, because its earlier values are archived; look them "
+                    "up in the archive or a backup, and enter them again"
+                )
+                leftovers.append(Leftover(on_top[-1].seq, reason))
+                continue
+            earlier[field] = on_top[-1].before
+            seqs.update(change.seq for change in on_top)
+
+        if earlier.get(EXISTS) is False and self._last_use.get(subject, 0) > min(seqs):
+            reason = (
+                f"{subject} is not deleted, because seq {self._last_use[subject]} has used it "
+                "since; check its details, or delete it by hand"
+            )
+            leftovers.append(Leftover(min(seqs), reason))
+            earlier = {}
+        elif EXISTS not in earlier and current.get(EXISTS) is False:
+            earlier = {}  # Somebody else has deleted it.
+        elif EXISTS not in earlier:
+            # A field has no earlier value if somebody has edited an item that a mistake created.
+            earlier = {
+                field: value
+                for field, value in earlier.items()
+                if value is not None or field == REORDER_POINT
+            }
+        revert = Revert(subject, current, earlier, self._versions.get(subject, 0), sorted(seqs))
+        return revert, list(dict.fromkeys(leftovers))
+
+
+def subjects_of(command: PastCommand) -> set[Subject]:
+    """Return the items and locations of which a command sets a field."""
+    return {
+        subject
+        for effect in command.effects
+        for subject, _field, _value in _values_set_by(effect, command.seq)
+    }
+
+
+def _values_set_by(effect: PastEffect, seq: int) -> Iterator[tuple[Subject, str, Any]]:
+    """Yield the subject, the field and its new value. A deleted subject's values are None."""
+    if effect.item is not None:
+        item = Subject("item", effect.item.sku)
+        exists = effect.kind != Kind.DELETE_ITEM
+        yield item, EXISTS, exists
+        for field in ITEM_FIELDS:
+            yield item, field, getattr(effect.item, field) if exists else None
+        if not exists:
+            yield item, REORDER_POINT, None
+    if effect.location is not None:
+        exists = effect.kind != Kind.DELETE_LOCATION
+        if effect.location.version == seq or not exists:  # Otherwise, it was only ensured.
+            location = Subject("location", effect.location.name)
+            yield location, EXISTS, exists
+            yield location, SELLABLE, effect.location.sellable if exists else None
+    if effect.reorder_point is not None:
+        sku, point = effect.reorder_point
+        yield Subject("item", sku), REORDER_POINT, None if point < 0 else point
+
+
+def _mentioned_by(effect: PastEffect) -> Iterator[Subject]:
+    for line in effect.lines:
+        yield Subject("item", line.sku)
+        yield Subject("location", line.location)
+    if effect.item is not None:
+        yield Subject("item", effect.item.sku)
+    if effect.location is not None:
+        yield Subject("location", effect.location.name)
+    if effect.reorder_point is not None:
+        yield Subject("item", effect.reorder_point[0])
+    if effect.stocktake is not None:
+        yield Subject("location", effect.stocktake.location)
+        yield from (Subject("item", line.sku) for line in effect.stocktake.lines)

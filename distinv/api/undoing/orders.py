@@ -1,0 +1,109 @@
+"""The parts of a command that concern reservations and stocktakes, or belong to another program.
+
+A mistaken reservation can be released. No other step in a reservation's life can be taken back.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from distinv.api.history.commands import PastCommand, PastEffect
+from distinv.api.till_references import is_of_till
+from distinv.api.undoing.selection import Leftover, is_own
+from distinv.api.undoing.stock import Level, name_levels
+from distinv.inventory.protocol.kinds import RESERVING, Kind
+from distinv.inventory.protocol.outcomes import CountState, ReservationRow, State
+
+_CHECKOUT_PREFIX = "checkout:"
+
+
+def owner_advice(command: PastCommand) -> str:
+    """Return the remedy for a command of a `Till` or a `Checkout`, and otherwise ""."""
+    for effect in command.effects:
+        reservation = effect.reservation if effect.is_operation else None
+        for reference in effect.about.reference, reservation.reference if reservation else "":
+            if is_of_till(reference):
+                return f"it belongs to a till's receipt ({reference}); call `void` on that `Till`"
+            if reference.startswith(_CHECKOUT_PREFIX):
+                return (
+                    f"it belongs to an order of a `Checkout` ({reference}); cancel or change that "
+                    "order in your shop, and let the `Checkout` book the difference"
+                )
+    return ""
+
+
+class OrderHistory:
+    """The reservations and stocktakes that selected commands have touched."""
+
+    def __init__(self) -> None:
+        self._mistaken: set[int] = set()
+        """The reservations that selected commands have created."""
+        self._used_by: dict[int, int] = {}
+        """For each of them, the first other command that has committed, changed or shipped it."""
+        self._void_stocktakes: set[int] = set()
+        """The stocktakes that were discarded, or that a selected command has applied."""
+
+    def add(self, command: PastCommand, *, is_selected: bool) -> None:
+        for effect in command.operations:
+            if (stocktake := effect.stocktake) is not None:
+                is_mistakenly_applied = is_selected and effect.kind == Kind.APPLY_COUNT
+                is_rightly_discarded = not is_selected and stocktake.state == CountState.DISCARDED
+                if is_mistakenly_applied or is_rightly_discarded:
+                    self._void_stocktakes.add(stocktake.id)
+            if (reservation := effect.reservation) is None:
+                continue
+            if is_selected and effect.kind in RESERVING:
+                self._mistaken.add(reservation.id)
+            if is_selected or is_own(command) or reservation.id not in self._mistaken:
+                continue
+            if effect.kind != Kind.RELEASE:
+                self._used_by.setdefault(reservation.id, command.seq)
+
+    def to_release(self, command: PastCommand) -> list[int]:
+        """Return the reservations that the command has created, unless others have used them."""
+        return [
+            effect.reservation.id
+            for effect in command.operations
+            if effect.kind in RESERVING
+            and effect.reservation is not None
+            and effect.reservation.id not in self._used_by
+        ]
+
+    def leftovers(self, command: PastCommand) -> Iterator[Leftover]:
+        for effect in command.operations:
+            if reason := self._reason(effect):
+                yield Leftover(command.seq, reason)
+
+    def _reason(self, effect: PastEffect) -> str:
+        if effect.kind == Kind.ARCHIVE:
+            return "archived history cannot be put back; keep the archive's file"
+        if (reservation := effect.reservation) is not None:
+            return self._reservation_reason(effect, reservation)
+        stocktake = effect.stocktake
+        if stocktake is None or stocktake.id in self._void_stocktakes:
+            return ""
+        levels = [Level(line.sku, stocktake.location) for line in stocktake.lines]
+        subject = name_levels(levels) if levels else "its lines"
+        return (
+            f"its {effect.kind_name} in stocktake {stocktake.id} stays. Check {subject}: count "
+            "again, discard the stocktake, or undo the command that has applied it"
+        )
+
+    def _reservation_reason(self, effect: PastEffect, reservation: ReservationRow) -> str:
+        lines = (*reservation.lines, *reservation.fulfilled)
+        levels = dict.fromkeys(Level(sku, location) for sku, location, _quantity in lines)
+        levels.update(dict.fromkeys(Level(line.sku, line.location) for line in effect.lines))
+        name = f"reservation {reservation.id}"
+        if reservation.reference:
+            name += f" ({reservation.reference})"
+        name += f" on {name_levels(levels)}"
+        if reservation.id in self._used_by and effect.kind in RESERVING:
+            return (
+                f"{name} stays, because seq {self._used_by[reservation.id]} has used it since. "
+                "If the order is not real, select that seq too"
+            )
+        if reservation.id in self._mistaken and reservation.id not in self._used_by:
+            return ""
+        if reservation.state >= State.FULFILLED or effect.kind == Kind.FULFILL:
+            return f"{name} is not opened again. If the order still needs goods, reserve them again"
+        return f"the {effect.kind_name} of {name} stays. Amend or release it if necessary"

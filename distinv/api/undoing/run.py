@@ -1,0 +1,290 @@
+"""Read the selected commands, and list or perform the steps that take them back."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Sequence
+from typing import Literal, NamedTuple
+
+from attrs import frozen
+
+from distinv._util.progress import report
+from distinv.api import calls, query_builders
+from distinv.api.backend import Backend
+from distinv.api.history.commands import PastCommand
+from distinv.api.history.features import Feature, all_support
+from distinv.api.history.reading import archived_to, command_pages, commands_after, latest_seq
+from distinv.api.paging import PAGE_ROWS
+from distinv.api.undoing import catalog
+from distinv.api.undoing.catalog import CatalogHistory, Revert, Subject
+from distinv.api.undoing.orders import OrderHistory, owner_advice
+from distinv.api.undoing.selection import ABOUT, Leftover, Selection, new_key
+from distinv.api.undoing.stock import Level, StockHistory, name_levels
+from distinv.errors import (
+    InvalidRequest,
+    PermissionDenied,
+    Refused,
+    StaleVersion,
+    UnknownItem,
+    VersionMismatch,
+)
+from distinv.inventory.protocol import commands as operations
+from distinv.inventory.protocol.commands import Operation
+from distinv.inventory.protocol.outcomes import LevelRow
+from distinv.inventory.protocol.ownership import LAYOUT_SKU
+
+_LEVELS_PER_QUERY = 200
+_EDITED = "{} was edited during this run, and stays; check it, or run this command again"
+
+Result = Literal["undone", "partly undone", "left", "nothing to undo"]
+
+
+class StockChange(NamedTuple):
+    """The stock of a level, which is negative if the level has a shortfall beyond its goods."""
+
+    sku: str
+    location: str
+    before: int
+    after: int | None
+    """None if a listing cannot tell, because the servers must compute it from the counts."""
+
+
+class FieldChange(NamedTuple):
+    subject: str
+    field: str
+    before: object
+    after: object
+
+
+@frozen
+class UndoOutcome:
+    """The result of a run. For a listing, it is the result that a run would have."""
+
+    commands: list[tuple[PastCommand, Result]]
+    stock: list[StockChange]
+    fields: list[FieldChange]
+    leftovers: list[Leftover]
+
+
+async def undo(backend: Backend, selection: Selection, *, is_listing: bool) -> UndoOutcome:
+    """Take back the selected commands, or only find out what that would do."""
+    unknown = await backend.query(query_builders.unknown([LAYOUT_SKU]))
+    if backend.is_partitioned or not unknown.skus:
+        raise InvalidRequest(
+            "A partitioned inventory cannot undo commands, because an order can span several "
+            "partitions. Use `distinv reverse` for each command."
+        )
+    if not all_support(backend, Feature.SHORTFALLS):
+        raise VersionMismatch("Upgrade all servers to undo commands, or use `distinv reverse`.")
+    return await _Undo(backend, selection, is_listing).run()
+
+
+class _Undo:
+    def __init__(self, backend: Backend, selection: Selection, is_listing: bool) -> None:
+        self._backend = backend
+        self._selection = selection
+        self._is_listing = is_listing
+        self._read_to = 0
+        self._commands: list[PastCommand] = []
+        self._mistakes: dict[int, PastCommand] = {}
+        """The selected commands without those of other programs, by seq."""
+        self._stock = StockHistory()
+        self._orders = OrderHistory()
+        self._undone: set[int] = set()
+        """The commands of which this run has taken something back."""
+        self._fields: list[FieldChange] = []
+        self._leftovers: list[Leftover] = []
+
+    async def run(self) -> UndoOutcome:
+        await self._read()
+        reverts = await self._plan_catalog()
+        levels = self._stock.levels()
+        # A deleted item must exist again for its stock. A new unit, however, can only be changed
+        # back, and a new item only be deleted, once their stock is gone.
+        postponed = [revert for revert in reverts if revert.deletes]
+        for done, revert in enumerate(reverts):
+            report("restoring the catalog", done, len(reverts))
+            if not revert.deletes and await self._revert(revert):
+                postponed.append(revert)
+        before = await self._read_stock(levels)
+        await self._undo_movements()
+        after = await self._read_stock(levels)
+        for revert in postponed:
+            if problem := await self._revert(revert):
+                self._leftovers.append(Leftover(revert.seqs[-1], problem))
+        return self._outcome(before, after)
+
+    # --- reading --------------------------------------------------------------------------------
+
+    async def _history(self, after_seq: int, last_seq: int) -> AsyncIterator[PastCommand]:
+        async for page in command_pages(self._backend, after_seq, last_seq):
+            for command in page:
+                yield command
+            if page:
+                report("reading the history", page[-1].seq - after_seq, last_seq - after_seq)
+
+    async def _read(self) -> None:
+        start = await self._selection.start(self._backend)
+        self._read_to = await latest_seq(self._backend)
+        if start is not None:
+            async for command in self._history(start, self._read_to):
+                if self._selection.includes(command):
+                    self._select(command)
+                self._add(command)
+        found = {command.seq for command in self._commands}
+        for seq in sorted(self._selection.seqs - found):
+            reason = (
+                "no selected command has this seq. It may have been rejected or archived, or be "
+                "a step of an undo. Look it up with `distinv ledger`"
+            )
+            self._leftovers.append(Leftover(seq, reason))
+        if await self._selection.reaches_archive(self._backend):
+            reason = "the commands up to this seq are archived, and stay. Count their items"
+            self._leftovers.append(Leftover(await archived_to(self._backend), reason))
+
+    def _select(self, command: PastCommand) -> None:
+        self._commands.append(command)
+        if advice := owner_advice(command):
+            self._leftovers.append(Leftover(command.seq, advice))
+        else:
+            self._mistakes[command.seq] = command
+
+    def _add(self, command: PastCommand) -> None:
+        is_selected = command.seq in self._mistakes
+        self._stock.add(command, is_selected=is_selected)
+        self._orders.add(command, is_selected=is_selected)
+
+    async def _catch_up(self) -> None:
+        """Read the commands that have arrived during the run, including its own."""
+        while commands := await commands_after(self._backend, self._read_to, PAGE_ROWS):
+            for command in commands:
+                self._add(command)
+            self._read_to = commands[-1].seq
+            if len(commands) < PAGE_ROWS // 2:
+                return
+
+    async def _plan_catalog(self) -> list[Revert]:
+        """Read the whole history if necessary, because nothing else has the earlier values."""
+        subjects: set[Subject] = set()
+        for command in self._mistakes.values():
+            subjects |= catalog.subjects_of(command)
+        if not subjects:
+            return []
+        horizon = await archived_to(self._backend)
+        history = CatalogHistory(subjects, has_archive=horizon > 0)
+        async for command in self._history(horizon, self._read_to):
+            history.add(command, is_selected=command.seq in self._mistakes)
+        reverts, leftovers = history.plan()
+        self._leftovers += leftovers
+        return reverts
+
+    async def _read_stock(self, levels: Sequence[Level]) -> dict[Level, int]:
+        """Return the stock of the levels. That of a deleted item or location is 0."""
+        stock = dict.fromkeys(levels, 0)
+        for first in range(0, len(levels), _LEVELS_PER_QUERY):
+            for row in await self._level_rows(levels[first : first + _LEVELS_PER_QUERY]):
+                stock[Level(row.sku, row.location)] = row.on_hand - row.shortfall
+        return stock
+
+    async def _level_rows(self, levels: Sequence[Level]) -> Sequence[LevelRow]:
+        skus = list(dict.fromkeys(level.sku for level in levels))
+        locations = list(dict.fromkeys(level.location for level in levels))
+        unknown = await self._backend.query(query_builders.unknown(skus, locations))
+        known = [
+            level
+            for level in levels
+            if level.sku not in unknown.skus and level.location not in unknown.locations
+        ]
+        return await self._backend.query(query_builders.level_rows(known)) if known else ()
+
+    # --- sending --------------------------------------------------------------------------------
+
+    async def _send(self, *steps: Operation) -> None:
+        if not self._is_listing:
+            await self._backend.send(calls.together(steps, new_key()), None)
+
+    async def _undo_movements(self) -> None:
+        locations = await self._backend.query(query_builders.list_locations())
+        unsellable = {location.name for location in locations if not location.sellable}
+        for done, command in enumerate(reversed(self._mistakes.values())):
+            report("undoing", done, len(self._mistakes))
+            if not self._is_listing and any(effect.lines for effect in command.effects):
+                await self._catch_up()
+            self._leftovers += self._orders.leftovers(command)
+            for reservation in self._orders.to_release(command):
+                await self._release(command.seq, reservation)
+            await self._correct(command, unsellable)
+
+    async def _release(self, seq: int, number: int) -> None:
+        try:
+            reservation = await self._backend.query(query_builders.get_reservation(number))
+            if reservation.state in ("waiting", "held", "committed"):
+                await self._send(operations.Release(number, ABOUT))
+                self._undone.add(seq)
+        except Refused as error:
+            reason = f"reservation {number} stays; release it by hand. {error}"
+            self._leftovers.append(Leftover(seq, reason))
+
+    async def _correct(self, command: PastCommand, unsellable: set[str]) -> None:
+        correction = self._stock.plan(command, unsellable)
+        self._leftovers += correction.leftovers
+        if correction.operation is None:
+            return
+        try:
+            await self._send(correction.operation)
+        except Refused as error:
+            remedy = "use another credential" if isinstance(error, PermissionDenied) else "count it"
+            reason = f"{name_levels(correction.levels)} stays; {remedy}. {error}"
+            self._leftovers.append(Leftover(command.seq, reason))
+            return
+        self._undone.add(command.seq)
+        if self._is_listing:
+            self._stock.assume(command.seq, correction.levels)
+
+    async def _revert(self, revert: Revert) -> str:
+        """Give an item or a location its earlier values. Return the reason if it keeps its own."""
+        try:
+            if not await self._is_unchanged(revert):
+                return _EDITED.format(revert.subject)
+            await self._send(*revert.operations())
+        except StaleVersion:
+            return _EDITED.format(revert.subject)
+        except Refused as error:
+            return f"{revert.subject} stays as it is; correct it by hand. {error}"
+        self._undone.update(revert.seqs)
+        for field, earlier in revert.visible_changes().items():
+            change = FieldChange(str(revert.subject), field, revert.current[field], earlier)
+            self._fields.append(change)
+        return ""
+
+    async def _is_unchanged(self, revert: Revert) -> bool:
+        """Check the values for which a command has no precondition."""
+        name = revert.subject.name
+        if revert.subject.kind == "location":
+            locations = await self._backend.query(query_builders.list_locations())
+            sellable = {location.name: location.sellable for location in locations}
+            return bool(sellable.get(name) == revert.current[catalog.SELLABLE])
+        if catalog.REORDER_POINT not in revert.earlier:
+            return True
+        try:
+            point = await self._backend.query_fully(query_builders.get_reorder_point(name))
+        except UnknownItem:
+            point = None
+        return bool(point == revert.current[catalog.REORDER_POINT])
+
+    # --- reporting ------------------------------------------------------------------------------
+
+    def _outcome(self, before: dict[Level, int], after: dict[Level, int]) -> UndoOutcome:
+        stock = []
+        for level, units in before.items():
+            change = self._stock.predicted.get(level, 0)
+            units_after = None if change is None else after[level] + change
+            stock.append(StockChange(level.sku, level.location, units, units_after))
+        with_leftovers = {leftover.seq for leftover in self._leftovers}
+        commands = []
+        for command in self._commands:
+            is_complete = command.seq not in with_leftovers
+            result: Result = "nothing to undo" if is_complete else "left"
+            if command.seq in self._undone:
+                result = "undone" if is_complete else "partly undone"
+            commands.append((command, result))
+        return UndoOutcome(commands, stock, self._fields, sorted(set(self._leftovers)))

@@ -1,0 +1,289 @@
+"""Plan the correction of a command's movements, and predict the stock after it.
+
+The servers apply the rule for counts to a correction. They would, however, subtract it from a
+figure that a stock list has set since, or repeat a correction that a person has made with `adjust`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator
+from typing import NamedTuple
+
+from attrs import Factory, define
+
+from distinv.api.history.commands import PastCommand, PastEffect
+from distinv.api.undoing.selection import ABOUT, Leftover
+from distinv.inventory.protocol.commands import LineRow, Metadata, Reverse, ReverseLines
+from distinv.inventory.protocol.declarations import Happened
+from distinv.inventory.protocol.kinds import DERIVED_KINDS, Kind
+from distinv.inventory.protocol.reasons import CORRECTION, RETURNED
+
+
+class Level(NamedTuple):
+    sku: str
+    location: str
+
+
+@define
+class _Booking:
+    """All that one command did at one level."""
+
+    seq: int
+    time_us: int
+    deltas: list[int] = Factory(list)
+    """The change that each operation booked, even if a count had already included it."""
+    already_counted: int = 0
+    """The change that cancelled those parts."""
+    is_adjustment: bool = False
+    is_overwrite: bool = False
+    counted_us: int | None = None
+    """The time of a physical count that became the level's latest."""
+    is_count: bool = False
+    """Whether it applies or withdraws a count, even a superseded one."""
+    happened_when_booked: bool = True
+
+    @property
+    def units(self) -> int:
+        return abs(sum(self.deltas))
+
+    @property
+    def sets_stock(self) -> bool:
+        return self.is_overwrite or self.is_count
+
+
+class _Reversal(NamedTuple):
+    """The state of a command after one of its reversals."""
+
+    seq: int
+    units: dict[tuple[str, str], int] | None
+    """The units that are reversed so far, or None for all of them."""
+    is_return: bool
+
+
+class Correction(NamedTuple):
+    """The plan for one command."""
+
+    operation: Reverse | ReverseLines | None
+    levels: list[Level]
+    """The levels that the operation corrects."""
+    leftovers: list[Leftover]
+
+
+class StockHistory:
+    """The bookings at each level, from the first selected command that has touched it."""
+
+    def __init__(self) -> None:
+        self._notable: dict[Level, list[_Booking]] = {}
+        """The few bookings of each level that can affect the correction of an earlier one."""
+        self._by_command: dict[int, dict[Level, _Booking]] = {}
+        self._reversals: dict[int, list[_Reversal]] = {}
+        self._assumed: set[tuple[int, Level]] = set()
+        """The seqs and levels whose correction a listing has assumed."""
+        self.predicted: dict[Level, int | None] = {}
+        """The change of each level by the assumed corrections, or None if it is unknown."""
+
+    # --- reading --------------------------------------------------------------------------------
+
+    def add(self, command: PastCommand, *, is_selected: bool) -> None:
+        bookings: dict[Level, _Booking] = {}
+        for effect in command.effects:
+            if effect.reverses:
+                reversal = _Reversal(command.seq, effect.reversed_so_far, _is_return(effect))
+                self._reversals.setdefault(effect.reverses, []).append(reversal)
+            if not effect.moves_stock or effect.changes_shortfall:
+                continue
+            for index, line in enumerate(effect.lines):
+                level = Level(line.sku, line.location)
+                if is_selected or level in self._notable:
+                    booking = bookings.setdefault(level, _Booking(command.seq, command.time_us))
+                    _add_line(booking, effect, index)
+        for level, booking in bookings.items():
+            notable = self._notable.setdefault(level, [])
+            if booking.sets_stock or booking.is_adjustment or booking.already_counted:
+                notable.append(booking)
+        if is_selected:
+            self._by_command[command.seq] = bookings
+
+    def levels(self) -> list[Level]:
+        """Return the levels that the selected commands have touched."""
+        return sorted(self._notable)
+
+    def _reversed_units(self, booking: _Booking, level: Level) -> int | None:
+        """Return how many units are reversed, or None if the whole booking is."""
+        if (booking.seq, level) in self._assumed:
+            return None
+        for reversal in reversed(self._reversals.get(booking.seq, ())):
+            if (reversal.seq, level) in self._assumed:
+                continue
+            if reversal.units is None:
+                return None
+            if level in reversal.units and reversal.units[level] >= booking.units > 0:
+                return None if len(booking.deltas) == 1 else reversal.units[level]
+            return reversal.units.get(level, 0)
+        return 0
+
+    def _later(self, seq: int, level: Level) -> Iterator[_Booking]:
+        """Yield the notable bookings after a seq that are not reversed, newest first."""
+        for booking in reversed(self._notable[level]):
+            if booking.seq <= seq:
+                return
+            if self._reversed_units(booking, level) is not None:
+                yield booking
+
+    # --- planning -------------------------------------------------------------------------------
+
+    def plan(self, command: PastCommand, unsellable: Collection[str]) -> Correction:
+        """Plan a command's correction. All later selected commands must have had their turn."""
+        seq = command.seq
+        bookings = {
+            level: booking
+            for level, booking in self._by_command[seq].items()
+            if self._reversed_units(booking, level) is not None
+        }
+        leftovers = list(self._returns_of(seq))
+        if not any(booking.sets_stock or any(booking.deltas) for booking in bookings.values()):
+            return Correction(None, [], leftovers)
+        for level in bookings:
+            for later in self._later(seq, level):
+                if later.is_adjustment:
+                    return Correction(None, [], [_adjusted_since(seq, later.seq, level, bookings)])
+
+        # Goods that have left an unsellable location, such as a truck, must not come back as well.
+        may_be_short = not any(
+            level.location in unsellable and sum(booking.deltas) > 0
+            for level, booking in bookings.items()
+        )
+        about = Metadata(CORRECTION, "", ABOUT.note, Happened(None) if may_be_short else None)
+        overwritten = {level for level in bookings if self._is_overwritten(seq, level)}
+        if not overwritten:
+            return Correction(Reverse(seq, about), list(bookings), leftovers)
+
+        lines, levels = self._other_lines(command, bookings, overwritten)
+        stuck = [level for level in bookings if level not in levels]
+        reason = (
+            f"{name_levels(stuck)} stays, because a stock list or set_on_hand has overwritten "
+            f"{name_levels(sorted(overwritten))} since. Unless that figure was right, count again"
+        )
+        operation = ReverseLines(seq, tuple(lines), about=about) if lines else None
+        return Correction(operation, levels, [*leftovers, Leftover(seq, reason)])
+
+    def _is_overwritten(self, seq: int, level: Level) -> bool:
+        """Return whether a plain `set_on_hand` has followed, and no count since has replaced it."""
+        counted_us = 0
+        for later in self._later(seq, level):
+            if later.is_overwrite and later.time_us >= counted_us:
+                return True
+            counted_us = max(counted_us, later.counted_us or 0)
+        return False
+
+    def _other_lines(
+        self, command: PastCommand, bookings: dict[Level, _Booking], overwritten: set[Level]
+    ) -> tuple[list[LineRow], list[Level]]:
+        """Return the lines that can be reversed by themselves, and their levels."""
+        moves = [effect.kind for effect in command.operations if effect.moves_stock]
+        is_transfer = Kind.TRANSFER in moves
+        if is_transfer and len(moves) > 1:
+            return [], []
+        overwritten_skus = {level.sku for level in overwritten}
+        lines = []
+        levels = []
+        for level, booking in bookings.items():
+            units = booking.units - (self._reversed_units(booking, level) or 0)
+            if level in overwritten or len(booking.deltas) > 1 or units <= 0:
+                continue
+            if not is_transfer:
+                lines.append(LineRow(level.sku, units, level.location))
+            elif level.sku in overwritten_skus:
+                continue  # The two ends of a transfer can only be reversed together.
+            elif booking.deltas[0] > 0:
+                lines.append(LineRow(level.sku, units))
+            levels.append(level)
+        return lines, levels
+
+    def _returns_of(self, seq: int) -> Iterator[Leftover]:
+        """Name the returns of a mistake, whose goods are in the books without having left them."""
+        for reversal in self._reversals.get(seq, ()):
+            if not reversal.is_return or reversal.seq in self._by_command:
+                continue
+            undos = self._reversals.get(reversal.seq)
+            if undos and undos[-1].units is None:
+                continue
+            reason = (
+                f"seq {reversal.seq} is a return of it, and stays. If that only made up for the "
+                f"mistake, select it too. Otherwise, check {name_levels(self._by_command[seq])}"
+            )
+            yield Leftover(seq, reason)
+
+    # --- predicting -----------------------------------------------------------------------------
+
+    def assume(self, seq: int, levels: list[Level]) -> None:
+        """Continue a listing as if a command had been corrected at these levels."""
+        for level in levels:
+            change = self._change(self._by_command[seq][level], level)
+            total = self.predicted.get(level, 0)
+            self.predicted[level] = None if change is None or total is None else total + change
+        self._assumed.update((seq, level) for level in levels)
+
+    def _change(self, booking: _Booking, level: Level) -> int | None:
+        """Return the effect of a correction, or None if only the servers can compute it."""
+        later = list(self._later(booking.seq, level))
+        counts = [each for each in later if each.is_count]
+        if any(each.counted_us is None for each in counts):
+            return None  # A superseded or withdrawn count can come into force again.
+        if any(each.counted_us and each.counted_us >= booking.time_us for each in counts):
+            return 0
+        if booking.sets_stock and later:
+            return None  # Later bookings have relied on this figure.
+        if counts and not booking.happened_when_booked:
+            return None
+        reversed_units = self._reversed_units(booking, level) or 0
+        if reversed_units and (booking.already_counted or len(booking.deltas) > 1):
+            return None
+        booked = sum(booking.deltas)
+        reversed_change = reversed_units if booked > 0 else -reversed_units
+        return reversed_change - booked - booking.already_counted
+
+
+def _add_line(booking: _Booking, effect: PastEffect, index: int) -> None:
+    delta = effect.lines[index].delta
+    if effect.kind in DERIVED_KINDS:
+        booking.already_counted += delta
+        return
+    booking.deltas.append(delta)
+    if effect.kind == Kind.ADJUST and delta:
+        booking.is_adjustment = True
+    if effect.kind == Kind.REVERSE or effect.about.occurred is not None:
+        booking.happened_when_booked = False
+    if effect.kind == Kind.SET_ON_HAND and effect.counted_us is None:
+        booking.is_overwrite = True
+    elif effect.kind in (Kind.SET_ON_HAND, Kind.APPLY_COUNT):
+        booking.is_count = True
+        latest = effect.recounts[index].after if effect.recounts else None
+        if latest is not None and latest.applied_seq == booking.seq:
+            booking.counted_us = latest.time_us
+
+
+def _is_return(effect: PastEffect) -> bool:
+    if not effect.lines:
+        return False
+    if effect.is_return is not None:
+        return effect.is_return
+    return effect.about.reason == RETURNED
+
+
+def _adjusted_since(seq: int, adjustment: int, level: Level, levels: Collection[Level]) -> Leftover:
+    reason = (
+        f"{name_levels(levels)} stays, because seq {adjustment} has adjusted "
+        f"{name_levels([level])} since, perhaps to correct it. If so, select that seq too. If not, "
+        f"run `distinv reverse {seq} --reason correction --happened`"
+    )
+    return Leftover(seq, reason)
+
+
+def name_levels(levels: Iterable[Level]) -> str:
+    """Return a phrase such as "the stock of 'MUG', 'JUG' at 'main'"."""
+    by_location: dict[str, list[str]] = {}
+    for level in levels:
+        by_location.setdefault(level.location, []).append(repr(level.sku))
+    places = [f"{', '.join(skus)} at {location!r}" for location, skus in by_location.items()]
+    return "the stock of " + " and ".join(places)
