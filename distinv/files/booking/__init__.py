@@ -1,1 +1,5 @@
-"""Stage 5: send the commands and report the result, or undo them."""
+"""The job of an import, and its undo.
+
+The job reads an opened file with `reading`, and checks its rows with `checking` and `timing`. It
+then sends the commands, and reports the result.
+"""

@@ -1,1 +1,1 @@
-"""Stage 4: check the rows against the inventory."""
+"""Check rows against the inventory. The job in `booking` or `orders` drives this."""

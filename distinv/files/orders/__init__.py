@@ -1,1 +1,1 @@
-"""The stages that only orders need, because their exports overlap."""
+"""The job that imports orders. Their exports overlap, so it books only what the ledger lacks."""

@@ -1,1 +1,1 @@
-"""Stage 1: parse a file into rows of cells."""
+"""Parse a file into rows of cells. An import does this first."""

@@ -1,1 +1,1 @@
-"""Stage 3: turn cells into rows of named values."""
+"""Turn cells into rows of named values. The job in `booking` or `orders` drives this."""

@@ -1,1 +1,1 @@
-"""Stage 2: suggest what the columns of a file mean."""
+"""Suggest what the columns of a parsed file mean, unless the caller has given a layout."""
