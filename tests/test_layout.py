@@ -180,7 +180,7 @@ FORBIDDEN = {
     "server": "sharedlog inventory api files methods store runtime client partitions plugins cli",
     "sharedlog": "inventory api files methods store runtime client plugins cli",
     "inventory": "api files methods store server runtime client partitions plugins cli",
-    "api checkout files methods store": "server runtime client partitions till plugins cli",
+    "api checkout files methods store undoing": "server runtime client partitions till plugins cli",
     "till": "core server runtime client partitions sync plugins cli",
     "plugins": "server runtime client cli",
     "client": "core server runtime sharedlog storage election multicast partitions cli",

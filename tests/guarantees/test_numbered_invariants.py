@@ -99,7 +99,7 @@ distinv/till/booking.py
  6. A dismissed receipt is sent only with approval.
     till/test_till_decisions.py::test_kept_part_of_a_dismissed_receipt_waits_after_a_restore
 
-distinv/api/undoing/__init__.py
+distinv/undoing/__init__.py
  1. Every effect of a selected command is taken back or named.
     undoing/test_undo_random_histories.py::test_undo_gives_the_inventory_without_the_mistakes_or_names_the_item
  2. A run can be interrupted or repeated.

@@ -5,9 +5,9 @@ from __future__ import annotations
 from distinv.api import calls
 from distinv.api.backend import backend_of
 from distinv.api.blocking import run_now
-from distinv.api.undoing.run import undo
 from distinv.inventory.protocol.commands import Archive
 from distinv.inventory.protocol.history import fingerprint
+from distinv.undoing.run import undo
 
 
 def run_undo(store, selection, *, is_listing=False):

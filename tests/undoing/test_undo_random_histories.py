@@ -15,9 +15,9 @@ import pytest
 from support.sweeps import sweep
 from support.undoing import archive_all, run_undo
 
-from distinv import InventoryStore, Refused, calls
-from distinv.api.undoing.selection import Selection
+from distinv import InsufficientStock, InventoryStore, Refused, calls
 from distinv.inventory.protocol.kinds import Kind
+from distinv.undoing.selection import Selection
 
 SKUS = [f"SKU-{number}" for number in range(8)]
 NEW_SKUS = ["NEW-1", "NEW-2"]
@@ -40,6 +40,7 @@ class Twins:
         self.orders = {}
         """The real open reservations, which only the shop has."""
         self.spoiled_orders = set()
+        self.incomparable = set()
         for store in self.shop, self.twin:
             store.put_location("back")
             for sku in SKUS:
@@ -140,7 +141,13 @@ class Twins:
             is_needed = not is_edit and repr(sku) in repr(call.operations)
             if is_needed and not exists(self.twin, sku):  # Only a mistake has created it.
                 self.twin.put_item(sku)
-        return seq, self.twin.execute([call]).seq
+        try:
+            return seq, self.twin.execute([call]).seq
+        except InsufficientStock as error:
+            # The twin cannot book a back-dated count that the sales since then exceed.
+            assert call.operations[0].about.reason == "count"
+            self.incomparable.update(shortage.sku for shortage in error.shortages)
+            raise
 
     def real_step(self):
         kind = self.random.choice(["any"] * 5 + ["sale"] * 3 + ["return", "order", "stocktake"])
@@ -239,7 +246,7 @@ def check_history(seed, totals):
     assert shop.seq == seq
     outcome = run(is_listing=False)
     text = " ".join(leftover.reason for leftover in outcome.leftovers)
-    if listing.leftovers == outcome.leftovers:  # Otherwise, the servers have refused a step.
+    if listing.commands == outcome.commands:  # Otherwise, the servers have refused a step.
         for listed, real in zip(listing.stock, outcome.stock, strict=True):
             assert listed.after is None or listed == real
             totals["predicted"] += listed.after is not None
@@ -247,7 +254,7 @@ def check_history(seed, totals):
 
     for sku in SKUS + NEW_SKUS:
         is_named = repr(sku) in text
-        if not is_named:
+        if not is_named and sku not in twins.incomparable:
             assert state_of(shop, sku) == state_of(twins.twin, sku), sku
         totals["wrong"] += sku in wrong_before
         totals["put right"] += sku in wrong_before and not is_named

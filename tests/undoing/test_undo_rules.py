@@ -9,10 +9,10 @@ from support.undoing import archive_all, run_undo
 
 from distinv import InventoryStore, Unavailable, calls
 from distinv.api.backend import backend_of
-from distinv.api.undoing.selection import Selection
 from distinv.errors import InvalidRequest
 from distinv.inventory.protocol.ownership import LAYOUT_SKU
 from distinv.sync import Checkout, Till
+from distinv.undoing.selection import Selection
 
 
 class Clock:
@@ -74,7 +74,7 @@ def test_listing_shows_the_stock_before_and_after_and_changes_nothing(shop):
     shop.ship({"MUG": 23})
     listing = undo(shop, mistake, is_listing=True)
     assert shop.available("MUG") == 117
-    assert listing.stock == [("MUG", "main", 117, -3)]
+    assert listing.stock == [("MUG", "main", 117, -3, 0)]
     assert undo(shop, mistake).stock == listing.stock
     assert results(undo(shop, mistake)) == ["nothing to undo"]
 
@@ -104,8 +104,56 @@ def test_unloaded_truck_is_not_put_on_sale_twice(shop):
     shop.put_location("branch")
     mistake = shop.transfer({"MUG": 5}, "main", "truck").seq
     shop.transfer({"MUG": 5}, "truck", "branch")
-    assert results(undo(shop, mistake)) == ["left"]
+    for is_listing in True, False:
+        assert results(undo(shop, mistake, is_listing=is_listing)) == ["left"]
     assert shop.available("MUG") == 20
+
+
+def test_listing_foresees_a_deleted_item_and_a_fixed_unit(shop):
+    shop.put_item("TEA")
+    seqs = [shop.ship({"MUG": 20}).seq, shop.put_item("TEA", unit="kg").version]
+    shop.delete_item("MUG")
+    shop.receive({"TEA": 1})
+    for is_listing in True, False:
+        assert results(undo(shop, *seqs, is_listing=is_listing)) == ["left", "left"]
+
+
+def test_orders_that_lose_their_goods_are_noted(shop):
+    seqs = [shop.receive({"MUG": 100}).seq, shop.reserve({"MUG": 7}).version]
+    shop.commit(shop.reserve({"MUG": 50}))
+    for is_listing in True, False:
+        (change,) = undo(shop, *seqs, is_listing=is_listing).stock
+        assert (change.after, change.ordered, change.lacks_goods) == (20, 50, True)
+
+
+def test_return_of_an_undone_sale_is_undone_only_together_with_it(shop):
+    sale = shop.ship({"MUG": 5}).seq
+    back = shop.reverse(sale, {"MUG": 2}).seq
+    assert results(undo(shop, sale)) == ["partly undone"]
+    assert f"distinv undo {sale} {back}" in reasons(undo(shop, back))
+    for is_listing in True, False:
+        outcome = undo(shop, sale, back, is_listing=is_listing)
+        assert (results(outcome), outcome.stock[0].after) == (["undone", "undone"], 20)
+
+
+def test_later_undo_of_a_count_does_not_uncover_a_second_correction(shop, clock):
+    mistake = shop.receive({"MUG": 100}).seq
+    shop.set_on_hand("MUG", 50, force=True)
+    clock.advance(minutes=10)
+    count = shop.set_on_hand("MUG", 2, force=True, reason="count").seq
+    undo(shop, mistake)
+    undo(shop, count)
+    assert shop.available("MUG") == 50
+
+
+@pytest.mark.slow
+def test_imported_orders_are_left_to_the_undo_of_their_import(shop, tmp_path):
+    first = shop.seq + 1
+    (tmp_path / "orders.csv").write_text("reference,sku,quantity\n17,MUG,3\n")
+    report = shop.import_file(tmp_path / "orders.csv", kind="orders")
+    outcome = run_undo(shop, Selection(since=first))
+    assert f"import --undo {report.import_id}`" in reasons(outcome)
+    assert shop.available("MUG") == 17
 
 
 @pytest.mark.slow
@@ -114,10 +162,12 @@ def test_commands_of_a_till_and_a_checkout_are_left_to_them(shop, tmp_path):
     with Till(shop, "front", journal=tmp_path / "till.db") as till:
         till.sell("1", {"MUG": 1})
         assert till.sync()
+    by_hand = shop.reverse(next(shop.iter_ledger(newest_first=True)).seq).seq
     Checkout(shop, "web").reserve("7", {"JUG": 2})
     digest = shop.digest().value
     outcome = run_undo(shop, Selection(since=first))
     assert set(results(outcome)) == {"left"}
+    assert f"distinv reverse {by_hand}" in reasons(outcome)
     assert "`void`" in reasons(outcome)
     assert "`Checkout`" in reasons(outcome)
     assert shop.digest().value == digest

@@ -6,6 +6,7 @@ was right, the stock is then wrong.
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Sequence
 from functools import partial
 from typing import Any
@@ -23,6 +24,7 @@ from distinv.inventory.protocol import reasons
 from distinv.inventory.protocol.commands import NeverLate, Operation, Reverse, ReverseLines
 from distinv.model import LedgerEntry, Receipt
 
+_FIGURES = ("set_on_hand", "apply_count")
 _ENTRIES_MAX = 20_000
 """The search ends here, so that the reversal of a very old command still returns promptly."""
 _OVERWRITTEN = (
@@ -37,41 +39,51 @@ _SOLD_SINCE = (
 
 
 async def overwrites_since(
-    backend: Backend,
-    seq: int,
-    levels: Sequence[tuple[str, str]],
-    *,
-    of_sales: bool = True,
-    timeout: float | None = None,
+    backend: Backend, seq: int, levels: Sequence[tuple[str, str]], timeout: float | None = None
 ) -> list[LedgerEntry]:
     """Return the last overwrite of each level at which a command's movement has been replaced.
 
-    Each level is a SKU and a location. Without `of_sales`, a sale has no such levels.
+    Each level is a SKU and a location.
     """
     builds = [
         partial(query_builders.ledger, sku=sku, location=location, since=seq, timeout=timeout)
         for sku, location in levels
     ]
-    overwrites: dict[int, list[LedgerEntry]] = {}
-    read = 0
+    relevant: defaultdict[int, list[LedgerEntry]] = defaultdict(list)
+    entries_read = 0
     async for index, entry in rows_of_each(backend, builds):
-        if entry.seq == seq:
-            if entry.kind in SALES and not of_sales:
-                return []
-            # The servers themselves refuse to reverse a figure that has been replaced.
-            if entry.kind not in ("set_on_hand", "apply_count"):
-                overwrites.setdefault(index, [])
-        elif index not in overwrites:
-            continue
-        elif entry.kind == "reverse":
-            overwrites[index] = [each for each in overwrites[index] if each.seq != entry.reverses]
-        elif entry.kind in ("set_on_hand", "apply_count"):
-            overwrites[index].append(entry)
-        read += 1
-        if read > _ENTRIES_MAX:
+        if entry.seq == seq or entry.kind in (*_FIGURES, "reverse"):
+            relevant[index].append(entry)
+        entries_read += 1
+        if entries_read > _ENTRIES_MAX:
             break
-    latest = [entries[-1] for entries in overwrites.values() if entries]
-    return [each for each in latest if each.kind == "set_on_hand" and each.reason != reasons.COUNT]
+    overwrites = [_last_overwrite(seq, entries) for entries in relevant.values()]
+    return [entry for entry in overwrites if entry is not None]
+
+
+def _last_overwrite(seq: int, entries: list[LedgerEntry]) -> LedgerEntry | None:
+    """Return the last figure that is in force at one level, unless it is a count."""
+    own_kinds = {entry.kind for entry in entries if entry.seq == seq}
+    # The servers themselves refuse to reverse a figure that has been replaced.
+    if not own_kinds or not own_kinds.isdisjoint(_FIGURES):
+        return None
+    reversed_seqs = {entry.reverses for entry in entries}
+    for entry in reversed(entries):
+        if entry.kind in _FIGURES and entry.seq not in reversed_seqs:
+            is_count = entry.kind == "apply_count" or entry.reason == reasons.COUNT
+            return None if is_count else entry
+    return None
+
+
+async def _is_return(backend: Backend, operation: Reverse | ReverseLines, sku: str) -> bool:
+    """Return whether a reversal takes back sold goods, which arrive after any overwrite."""
+    reason = operation.about.reason.lower()
+    if reason == reasons.CORRECTION or (not reason and isinstance(operation, Reverse)):
+        return False
+    timeout = short_timeout(None)
+    query = query_builders.ledger(sku=sku, since=operation.seq, limit=2, timeout=timeout)
+    entries = await backend.query(query)  # The entry of a shortfall may precede the sale's.
+    return any(entry.seq == operation.seq and entry.kind in SALES for entry in entries)
 
 
 async def warn_if_overwritten(
@@ -86,13 +98,10 @@ async def warn_if_overwritten(
     for operation in call.operations:
         if not isinstance(operation, Reverse | ReverseLines) or not _may_correct(operation):
             continue
-        reason = operation.about.reason.lower()
-        # Any other reversal of a sale is a return, whose goods arrive after the overwrite.
-        of_sales = reason == reasons.CORRECTION or (not reason and isinstance(operation, Reverse))
         try:
-            found = await overwrites_since(
-                backend, operation.seq, levels, of_sales=of_sales, timeout=short_timeout(timeout)
-            )
+            if not levels or await _is_return(backend, operation, sku=levels[0][0]):
+                continue
+            found = await overwrites_since(backend, operation.seq, levels, short_timeout(timeout))
         except DistinvError:  # The reversal has been applied, so its call must not fail here.
             continue
         found = [entry for entry in found if entry.seq < receipt.seq]

@@ -16,7 +16,7 @@ from distinv.errors import InvalidRequest
 
 if TYPE_CHECKING:
     from distinv.api.history.commands import PastCommand
-    from distinv.api.undoing.run import UndoOutcome
+    from distinv.undoing.run import UndoOutcome
 
 _LINES_SHOWN = 3
 
@@ -56,8 +56,8 @@ def add_to(commands: Commands) -> None:
 
 def _undo(options: argparse.Namespace) -> int:
     from distinv.api.backend import backend_of
-    from distinv.api.undoing.run import undo
-    from distinv.api.undoing.selection import Selection
+    from distinv.undoing.run import undo
+    from distinv.undoing.selection import Selection
 
     _check_selection(options)
     selection = Selection(frozenset(options.seqs), options.since, options.until, options.by)
@@ -126,8 +126,13 @@ def _show(outcome: UndoOutcome, *, is_listing: bool) -> None:
         print_table(("sku", "location", "before", "after"), stock, title="stock:")
     if any(each.after is None for each in outcome.stock):
         say("note: a stock of ? depends on counts, from which the servers compute it")
-    if any(each.after is not None and each.after < 0 for each in outcome.stock):
-        say("note: a negative stock is a shortfall; enter the real delivery, or count the item")
+    for each in outcome.stock:
+        if each.lacks_goods:
+            orders = f", and open orders need {each.ordered}" if each.ordered else ""
+            say(
+                f"note: {each.sku!r} at {each.location!r} has a shortfall: its stock is "
+                f"{each.after}{orders}. Enter the real delivery, or count the item"
+            )
     if outcome.fields:
         fields = [
             (each.subject, each.field, repr(each.before), repr(each.after))

@@ -24,7 +24,7 @@ def test_undo_lists_and_then_takes_back_the_commands_of_one_actor(shop):
 
     done = shop(*selection, "--yes", "--json").json
     assert [command["result"] for command in done["commands"]] == ["undone", "undone"]
-    assert done["stock"] == [{"sku": "UNDO-MUG", "location": "main", "before": 127, "after": 7}]
+    assert [(level["before"], level["after"]) for level in done["stock"]] == [(127, 7)]
     assert [change["after"] for change in done["catalog"]] == ["A thing"]
     again = shop(*selection, "--yes")
     assert again.status == 0

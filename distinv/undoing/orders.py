@@ -5,23 +5,44 @@ A mistaken reservation can be released. No other step in a reservation's life ca
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterator
 
 from distinv.api.history.commands import PastCommand, PastEffect
 from distinv.api.till_references import is_of_till
-from distinv.api.undoing.selection import Leftover, is_own
-from distinv.api.undoing.stock import Level, name_levels
+from distinv.files.booking.marks import sender_of
 from distinv.inventory.protocol.kinds import RESERVING, Kind
 from distinv.inventory.protocol.outcomes import CountState, ReservationRow, State
+from distinv.undoing.selection import Leftover, is_own
+from distinv.undoing.stock import Level, name_levels
 
 _CHECKOUT_PREFIX = "checkout:"
 
 
 def owner_advice(command: PastCommand) -> str:
-    """Return the remedy for a command of a `Till` or a `Checkout`, and otherwise ""."""
-    for effect in command.effects:
-        reservation = effect.reservation if effect.is_operation else None
-        for reference in effect.about.reference, reservation.reference if reservation else "":
+    """Return the remedy for a command that another program must take back, and otherwise ""."""
+    origin = sender_of(command)
+    if origin.writes_marks:  # A corrected file would take the undone orders for cancelled ones.
+        marks = [origin.mark_of(effect.about, is_sale=True) for effect in command.operations]
+        import_id = next((mark.import_id for mark in marks if mark.import_id), "ID")
+        levels = [Level(line.sku, line.location) for each in command.effects for line in each.lines]
+        return (
+            f"{name_levels(dict.fromkeys(levels))} stays, because it belongs to an import of "
+            f"orders; run `distinv import --undo {shlex.quote(import_id)}`"
+        )
+    advice = _advice_by_reference(command)
+    if advice and any(effect.reverses for effect in command.operations):
+        # A reversal has the reference of its sale, whoever has sent it.
+        return (
+            f"if a person has entered it, run `distinv reverse {command.seq}`. Otherwise, {advice}"
+        )
+    return advice
+
+
+def _advice_by_reference(command: PastCommand) -> str:
+    for effect in command.operations:
+        reserved_for = "" if effect.reservation is None else effect.reservation.reference
+        for reference in effect.about.reference, reserved_for:
             if is_of_till(reference):
                 return f"it belongs to a till's receipt ({reference}); call `void` on that `Till`"
             if reference.startswith(_CHECKOUT_PREFIX):

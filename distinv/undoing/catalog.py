@@ -11,10 +11,10 @@ from itertools import takewhile
 from typing import Any, NamedTuple
 
 from distinv.api.history.commands import PastCommand, PastEffect
-from distinv.api.undoing.selection import ABOUT, Leftover, is_own
 from distinv.inventory.protocol import commands
 from distinv.inventory.protocol.kinds import Kind
 from distinv.model import MAIN
+from distinv.undoing.selection import ABOUT, Leftover, is_own
 
 ITEM_FIELDS = ("name", "unit", "scale", "attributes", "discontinued", "barcodes")
 EXISTS = "exists"

@@ -12,11 +12,11 @@ from typing import NamedTuple
 from attrs import Factory, define
 
 from distinv.api.history.commands import PastCommand, PastEffect
-from distinv.api.undoing.selection import ABOUT, Leftover
 from distinv.inventory.protocol.commands import LineRow, Metadata, Reverse, ReverseLines
 from distinv.inventory.protocol.declarations import Happened
 from distinv.inventory.protocol.kinds import DERIVED_KINDS, Kind
 from distinv.inventory.protocol.reasons import CORRECTION, RETURNED
+from distinv.undoing.selection import ABOUT, Leftover, is_own
 
 
 class Level(NamedTuple):
@@ -58,6 +58,8 @@ class _Reversal(NamedTuple):
     units: dict[tuple[str, str], int] | None
     """The units that are reversed so far, or None for all of them."""
     is_return: bool
+    is_undo: bool
+    """Whether `distinv undo` has sent it."""
 
 
 class Correction(NamedTuple):
@@ -88,7 +90,9 @@ class StockHistory:
         bookings: dict[Level, _Booking] = {}
         for effect in command.effects:
             if effect.reverses:
-                reversal = _Reversal(command.seq, effect.reversed_so_far, _is_return(effect))
+                reversal = _Reversal(
+                    command.seq, effect.reversed_so_far, _is_return(effect), is_own(command)
+                )
                 self._reversals.setdefault(effect.reverses, []).append(reversal)
             if not effect.moves_stock or effect.changes_shortfall:
                 continue
@@ -108,26 +112,40 @@ class StockHistory:
         """Return the levels that the selected commands have touched."""
         return sorted(self._notable)
 
-    def _reversed_units(self, booking: _Booking, level: Level) -> int | None:
-        """Return how many units are reversed, or None if the whole booking is."""
+    def _assumed_reversals(self, seq: int, level: Level) -> list[_Booking]:
+        """Return the reversals of a command that a listing has assumed to be undone."""
+        seqs = {reversal.seq for reversal in self._reversals.get(seq, ())}
+        return [self._by_command[each][level] for each in seqs if (each, level) in self._assumed]
+
+    def _reversed_units(self, booking: _Booking, level: Level) -> int:
+        reversals = self._reversals.get(booking.seq)
+        if not reversals:
+            return 0
+        totals = reversals[-1].units
+        units = booking.units if totals is None else totals.get(level, 0)
+        undone = sum(each.units for each in self._assumed_reversals(booking.seq, level))
+        return max(0, units - undone)
+
+    def _is_in_force(self, booking: _Booking, level: Level) -> bool:
+        """Return whether any part of a booking has not been reversed."""
         if (booking.seq, level) in self._assumed:
-            return None
-        for reversal in reversed(self._reversals.get(booking.seq, ())):
-            if (reversal.seq, level) in self._assumed:
-                continue
-            if reversal.units is None:
-                return None
-            if level in reversal.units and reversal.units[level] >= booking.units > 0:
-                return None if len(booking.deltas) == 1 else reversal.units[level]
-            return reversal.units.get(level, 0)
-        return 0
+            return False
+        if self._is_reversed(booking.seq) and not self._assumed_reversals(booking.seq, level):
+            return False
+        if len(booking.deltas) > 1 or not booking.units:
+            return True  # The number of units does not show what is left of these.
+        return self._reversed_units(booking, level) < booking.units
+
+    def _is_reversed(self, seq: int) -> bool:
+        reversals = self._reversals.get(seq, [])
+        return len(reversals) > 0 and reversals[-1].units is None
 
     def _later(self, seq: int, level: Level) -> Iterator[_Booking]:
         """Yield the notable bookings after a seq that are not reversed, newest first."""
         for booking in reversed(self._notable[level]):
             if booking.seq <= seq:
                 return
-            if self._reversed_units(booking, level) is not None:
+            if self._is_in_force(booking, level):
                 yield booking
 
     # --- planning -------------------------------------------------------------------------------
@@ -138,11 +156,17 @@ class StockHistory:
         bookings = {
             level: booking
             for level, booking in self._by_command[seq].items()
-            if self._reversed_units(booking, level) is not None
+            if self._is_in_force(booking, level)
         }
         leftovers = list(self._returns_of(seq))
         if not any(booking.sets_stock or any(booking.deltas) for booking in bookings.values()):
             return Correction(None, [], leftovers)
+        if original := self._undone_original(command):
+            reason = (
+                f"{name_levels(bookings)} stays, because it reverses a part of seq {original}, "
+                f"which has been undone since. Run `distinv undo {original} {seq}`"
+            )
+            return Correction(None, [], [Leftover(seq, reason)])
         for level in bookings:
             for later in self._later(seq, level):
                 if later.is_adjustment:
@@ -168,13 +192,24 @@ class StockHistory:
         return Correction(operation, levels, [*leftovers, Leftover(seq, reason)])
 
     def _is_overwritten(self, seq: int, level: Level) -> bool:
-        """Return whether a plain `set_on_hand` has followed, and no count since has replaced it."""
-        counted_us = 0
-        for later in self._later(seq, level):
-            if later.is_overwrite and later.time_us >= counted_us:
-                return True
-            counted_us = max(counted_us, later.counted_us or 0)
-        return False
+        """Return whether a plain `set_on_hand` has followed.
+
+        A later count would absorb the correction, but only for as long as nobody undoes that count.
+        """
+        return any(later.is_overwrite for later in self._later(seq, level))
+
+    def _undone_original(self, command: PastCommand) -> int:
+        """Return the seq of a command that this one reverses, if an undo has taken back its rest.
+
+        Undoing the reversal alone would put that part of the mistake in force again.
+        """
+        for effect in command.operations:
+            if effect.reverses in self._by_command:
+                continue
+            for reversal in self._reversals.get(effect.reverses, ()):
+                if reversal.is_undo and reversal.seq > command.seq:
+                    return effect.reverses
+        return 0
 
     def _other_lines(
         self, command: PastCommand, bookings: dict[Level, _Booking], overwritten: set[Level]
@@ -188,7 +223,7 @@ class StockHistory:
         lines = []
         levels = []
         for level, booking in bookings.items():
-            units = booking.units - (self._reversed_units(booking, level) or 0)
+            units = booking.units - self._reversed_units(booking, level)
             if level in overwritten or len(booking.deltas) > 1 or units <= 0:
                 continue
             if not is_transfer:
@@ -205,8 +240,7 @@ class StockHistory:
         for reversal in self._reversals.get(seq, ()):
             if not reversal.is_return or reversal.seq in self._by_command:
                 continue
-            undos = self._reversals.get(reversal.seq)
-            if undos and undos[-1].units is None:
+            if self._is_reversed(reversal.seq):
                 continue
             reason = (
                 f"seq {reversal.seq} is a return of it, and stays. If that only made up for the "
@@ -224,6 +258,11 @@ class StockHistory:
             self.predicted[level] = None if change is None or total is None else total + change
         self._assumed.update((seq, level) for level in levels)
 
+    def lowered_levels(self, seq: int, levels: list[Level]) -> dict[Level, int]:
+        """Return the units that a correction would remove, as far as they are known."""
+        changes = {level: self._change(self._by_command[seq][level], level) for level in levels}
+        return {level: -change for level, change in changes.items() if change and change < 0}
+
     def _change(self, booking: _Booking, level: Level) -> int | None:
         """Return the effect of a correction, or None if only the servers can compute it."""
         later = list(self._later(booking.seq, level))
@@ -236,7 +275,7 @@ class StockHistory:
             return None  # Later bookings have relied on this figure.
         if counts and not booking.happened_when_booked:
             return None
-        reversed_units = self._reversed_units(booking, level) or 0
+        reversed_units = self._reversed_units(booking, level)
         if reversed_units and (booking.already_counted or len(booking.deltas) > 1):
             return None
         booked = sum(booking.deltas)

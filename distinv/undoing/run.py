@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import AsyncIterator, Sequence
 from typing import Literal, NamedTuple
 
@@ -14,15 +15,11 @@ from distinv.api.history.commands import PastCommand
 from distinv.api.history.features import Feature, all_support
 from distinv.api.history.reading import archived_to, command_pages, commands_after, latest_seq
 from distinv.api.paging import PAGE_ROWS
-from distinv.api.undoing import catalog
-from distinv.api.undoing.catalog import CatalogHistory, Revert, Subject
-from distinv.api.undoing.orders import OrderHistory, owner_advice
-from distinv.api.undoing.selection import ABOUT, Leftover, Selection, new_key
-from distinv.api.undoing.stock import Level, StockHistory, name_levels
 from distinv.errors import (
     InvalidRequest,
     PermissionDenied,
     Refused,
+    Rejected,
     StaleVersion,
     UnknownItem,
     VersionMismatch,
@@ -31,6 +28,12 @@ from distinv.inventory.protocol import commands as operations
 from distinv.inventory.protocol.commands import Operation
 from distinv.inventory.protocol.outcomes import LevelRow
 from distinv.inventory.protocol.ownership import LAYOUT_SKU
+from distinv.model import MAIN
+from distinv.undoing import catalog
+from distinv.undoing.catalog import CatalogHistory, Revert, Subject
+from distinv.undoing.orders import OrderHistory, owner_advice
+from distinv.undoing.selection import ABOUT, Leftover, Selection, new_key
+from distinv.undoing.stock import Correction, Level, StockHistory, name_levels
 
 _LEVELS_PER_QUERY = 200
 _EDITED = "{} was edited during this run, and stays; check it, or run this command again"
@@ -46,6 +49,13 @@ class StockChange(NamedTuple):
     before: int
     after: int | None
     """None if a listing cannot tell, because the servers must compute it from the counts."""
+    ordered: int
+    """The units that held and committed reservations need afterwards."""
+
+    @property
+    def lacks_goods(self) -> bool:
+        """Whether the undo lowers the stock below zero, or below what open orders need."""
+        return self.after is not None and self.after < min(self.before, self.ordered)
 
 
 class FieldChange(NamedTuple):
@@ -92,6 +102,12 @@ class _Undo:
         self._undone: set[int] = set()
         """The commands of which this run has taken something back."""
         self._fields: list[FieldChange] = []
+        self._before: dict[Level, LevelRow] = {}
+        """The levels before the first correction, unless their item or location is deleted."""
+        self._recreated: set[str] = set()
+        """The deleted items and locations that the run creates again."""
+        self._released: Counter[Level] = Counter()
+        """The units that a listing has assumed to be released."""
         self._leftovers: list[Leftover] = []
 
     async def run(self) -> UndoOutcome:
@@ -105,13 +121,13 @@ class _Undo:
             report("restoring the catalog", done, len(reverts))
             if not revert.deletes and await self._revert(revert):
                 postponed.append(revert)
-        before = await self._read_stock(levels)
+        self._before = await self._read_stock(levels)
         await self._undo_movements()
         after = await self._read_stock(levels)
         for revert in postponed:
             if problem := await self._revert(revert):
                 self._leftovers.append(Leftover(revert.seqs[-1], problem))
-        return self._outcome(before, after)
+        return self._outcome(levels, after)
 
     # --- reading --------------------------------------------------------------------------------
 
@@ -177,13 +193,11 @@ class _Undo:
         self._leftovers += leftovers
         return reverts
 
-    async def _read_stock(self, levels: Sequence[Level]) -> dict[Level, int]:
-        """Return the stock of the levels. That of a deleted item or location is 0."""
-        stock = dict.fromkeys(levels, 0)
+    async def _read_stock(self, levels: Sequence[Level]) -> dict[Level, LevelRow]:
+        rows: list[LevelRow] = []
         for first in range(0, len(levels), _LEVELS_PER_QUERY):
-            for row in await self._level_rows(levels[first : first + _LEVELS_PER_QUERY]):
-                stock[Level(row.sku, row.location)] = row.on_hand - row.shortfall
-        return stock
+            rows += await self._level_rows(levels[first : first + _LEVELS_PER_QUERY])
+        return {Level(row.sku, row.location): row for row in rows}
 
     async def _level_rows(self, levels: Sequence[Level]) -> Sequence[LevelRow]:
         skus = list(dict.fromkeys(level.sku for level in levels))
@@ -220,6 +234,9 @@ class _Undo:
             if reservation.state in ("waiting", "held", "committed"):
                 await self._send(operations.Release(number, ABOUT))
                 self._undone.add(seq)
+                if self._is_listing and reservation.state != "waiting":
+                    for line in reservation.lines:
+                        self._released[Level(line.sku, line.location or MAIN)] += line.quantity
         except Refused as error:
             reason = f"reservation {number} stays; release it by hand. {error}"
             self._leftovers.append(Leftover(seq, reason))
@@ -230,6 +247,8 @@ class _Undo:
         if correction.operation is None:
             return
         try:
+            if self._is_listing:
+                self._foresee_refusal(command.seq, correction)
             await self._send(correction.operation)
         except Refused as error:
             remedy = "use another credential" if isinstance(error, PermissionDenied) else "count it"
@@ -240,17 +259,45 @@ class _Undo:
         if self._is_listing:
             self._stock.assume(command.seq, correction.levels)
 
+    def _foresee_refusal(self, seq: int, correction: Correction) -> None:
+        """Raise Rejected if a listing can tell that the servers would refuse a correction."""
+        for level in correction.levels:
+            if level not in self._before and self._recreated.isdisjoint(level):
+                raise Rejected(f"{level.sku!r} or {level.location!r} has been deleted.")
+        if correction.operation is None or correction.operation.about.has_happened:
+            return
+        for level, units in self._stock.lowered_levels(seq, correction.levels).items():
+            if units > _net(self._before.get(level)) + (self._stock.predicted.get(level) or 0):
+                raise Rejected(f"The units of {level.sku!r} have left {level.location!r} since.")
+
+    async def _foresee_fixed_unit(self, revert: Revert) -> None:
+        """Raise Rejected if a listing can tell that an item's stock fixes its unit."""
+        if revert.deletes or catalog.EXISTS in revert.earlier:
+            return
+        if revert.earlier.keys().isdisjoint(("unit", "scale")):
+            return
+        sku = revert.subject.name
+        query = query_builders.list_levels(prefix=sku, limit=PAGE_ROWS)
+        for row in await self._backend.query(query):
+            change = self._stock.predicted.get(Level(sku, row.location)) or 0
+            if row.sku == sku and row.on_hand - row.shortfall + change:
+                raise Rejected(f"The unit of {sku!r} cannot change while the item has stock.")
+
     async def _revert(self, revert: Revert) -> str:
         """Give an item or a location its earlier values. Return the reason if it keeps its own."""
         try:
             if not await self._is_unchanged(revert):
                 return _EDITED.format(revert.subject)
+            if self._is_listing:
+                await self._foresee_fixed_unit(revert)
             await self._send(*revert.operations())
         except StaleVersion:
             return _EDITED.format(revert.subject)
         except Refused as error:
             return f"{revert.subject} stays as it is; correct it by hand. {error}"
         self._undone.update(revert.seqs)
+        if revert.earlier.get(catalog.EXISTS):
+            self._recreated.add(revert.subject.name)
         for field, earlier in revert.visible_changes().items():
             change = FieldChange(str(revert.subject), field, revert.current[field], earlier)
             self._fields.append(change)
@@ -273,12 +320,14 @@ class _Undo:
 
     # --- reporting ------------------------------------------------------------------------------
 
-    def _outcome(self, before: dict[Level, int], after: dict[Level, int]) -> UndoOutcome:
+    def _outcome(self, levels: Sequence[Level], rows: dict[Level, LevelRow]) -> UndoOutcome:
         stock = []
-        for level, units in before.items():
+        for level in levels:
+            row = rows.get(level)
             change = self._stock.predicted.get(level, 0)
-            units_after = None if change is None else after[level] + change
-            stock.append(StockChange(level.sku, level.location, units, units_after))
+            after = None if change is None else _net(row) + change
+            ordered = 0 if row is None else row.reserved + row.committed - self._released[level]
+            stock.append(StockChange(*level, _net(self._before.get(level)), after, ordered))
         with_leftovers = {leftover.seq for leftover in self._leftovers}
         commands = []
         for command in self._commands:
@@ -288,3 +337,7 @@ class _Undo:
                 result = "undone" if is_complete else "partly undone"
             commands.append((command, result))
         return UndoOutcome(commands, stock, self._fields, sorted(set(self._leftovers)))
+
+
+def _net(row: LevelRow | None) -> int:
+    return 0 if row is None else row.on_hand - row.shortfall
