@@ -35,7 +35,7 @@ _NEVER_ON_THE_PAGE = re.compile(
             r"undo (import )?|(;\\? )?import |count |order (changed|cancelled)| \(dated ",
             r"counted since|file | \(unlisted items: ",
             r"(?s:\s*(CREATE|FROM) .*)|field limit|import sys;.*|; from | import main.*",  # Code.
-            r"column | \((negative|subheading)\)",  # The syntax of layouts.
+            r"column | \((negative|removed|subheading)\)",  # The syntax of layouts.
             r" - at `\$\.",  # The syntax of msgspec's errors.
             r"auf lager|[\w ]+\n[\w\s]+",  # Vocabulary.
             SkipRule().reason,  # This is passed to `term`.
