@@ -1,0 +1,39 @@
+"""An import scans the ledger for its orders only if the scan is likely to reach the end."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+from support.files.order_imports import PLAIN, OrderImportStore
+
+from distinv.files.orders import ledger
+from distinv.inventory.protocol.rules import LIMITS
+
+
+@pytest.mark.slow
+def test_import_starts_no_ledger_scan_that_it_would_give_up(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    scanned = []
+    pages = ledger.paging.pages
+
+    async def counting_pages(backend: Any, listing: Any) -> Any:
+        async for page in pages(backend, listing):
+            if listing is ledger.ledger_as_booked:
+                scanned.append(len(page))
+            yield page
+
+    monkeypatch.setattr(ledger.paging, "pages", counting_pages)
+    rows = " ".join([f"{number},A,1" for number in range(ledger.LOOKUPS_PER_PAGE)])
+    with OrderImportStore(tmp_path) as shop:
+        shop.load(PLAIN, rows, dry_run=True)
+        assert scanned == [3]
+
+        # The commands would fit into the one page that these orders justify, but not their entries.
+        for _ in range(LIMITS.page_rows // 2):
+            shop.receive(dict.fromkeys("ABC", 1))
+        scanned.clear()
+        shop.load(PLAIN, rows, dry_run=True)
+        assert scanned == []
