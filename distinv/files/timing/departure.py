@@ -15,7 +15,7 @@ from typing import NamedTuple, TypeAlias
 
 from attrs import evolve
 
-from distinv._util.messages import Message
+from distinv._util.messages import Message, join_messages
 from distinv.api.backend import Backend
 from distinv.api.history.counts import LatestCount, latest_counts
 from distinv.files.checking.preview import Key, key_of
@@ -45,6 +45,10 @@ _COUNT_DECIDES = Message(
 _UNCLEAR = Message(
     "The stock depends on this choice, and the file does not settle it. Goods that left before "
     "your latest count or stock list are not subtracted again. An empty date means now."
+)
+_WHICH_COLUMN = Message(
+    "Choose the shipping date if that count or list included the goods of unshipped orders, and "
+    "the order date if it left them out."
 )
 
 Movements: TypeAlias = Callable[[], Iterable[Sequence[ImportRow]]]
@@ -95,6 +99,7 @@ class DepartureCheck:
         self._has_answer = False
         self._is_dated = False
         self._has_empty_column = False
+        self._has_several_columns = False
         self._precedes_count = False
         self._readings_differ = False
 
@@ -115,6 +120,8 @@ class DepartureCheck:
         """The question to show, whether it is open or has a default."""
         if self.is_open:
             text = self._unreadable or _UNCLEAR
+            if self._readings and self._has_several_columns:
+                text = join_messages(" ", [text, _WHICH_COLUMN])
         elif self._has_answer or not self._order_dates:
             return None
         elif self._precedes_count:
@@ -136,6 +143,7 @@ class DepartureCheck:
         if table.options.occurred_at is not None or table.heading_for("occurred_at"):
             return
         columns = _date_columns(table)
+        self._has_several_columns = len(columns) > 1
         ignoring = dict.fromkeys([*table.times, *(column.label for column in columns)], IGNORE)
         self._now = Answer(AS_OF_NOW, {"times": ignoring})
         for column in columns:
