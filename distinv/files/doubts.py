@@ -30,6 +30,10 @@ ALREADY_IN_STOCK = "already_in_stock"
 """The kind of doubt about the lines of one file, of which a layout records nothing."""
 COUNTED_CANCELLATIONS = "counted_cancellations"
 """The subject of such a doubt if this option answers it. Only an explicit answer is saved."""
+REPEATED_SALES = "repeated_sales"
+"""The kind of doubt about lines without order numbers that another file may have booked."""
+ABOUT_LINES = (ALREADY_IN_STOCK, REPEATED_SALES)
+"""The kinds of doubt that a confirmed layout does not answer for the next file."""
 
 _ABOUT_ITEMS = (UNUSED_NAMES, UNUSED_BARCODES, POSSIBLE_BARCODES)
 _ACKNOWLEDGED = "acknowledged."
@@ -38,12 +42,17 @@ _NEW = "new."
 
 def stays_checked(doubt: Question) -> bool:
     """Return whether confirming a preview only acknowledges the doubt."""
-    return doubt.kind in (UNUSED_COLUMN, UNUSED_TIME, ALREADY_IN_STOCK, *_ABOUT_ITEMS)
+    return doubt.kind in (UNUSED_COLUMN, UNUSED_TIME, *ABOUT_LINES, *_ABOUT_ITEMS)
 
 
 def offers_restocking(doubt: Question) -> bool:
     """Return whether this is the doubt about cancelled units that a count may have left out."""
     return doubt.kind == ALREADY_IN_STOCK and doubt.subject == COUNTED_CANCELLATIONS
+
+
+def is_remark(doubt: Question) -> bool:
+    """Return whether a doubt about the stock offers no choice, and so only warns."""
+    return doubt.kind == ALREADY_IN_STOCK and len(doubt.answers) == 1
 
 
 def subjects_of(doubt: Question) -> list[str]:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 from attrs import evolve, fields_dict
 
 from distinv.errors import AnswerNeeded, InvalidRequest
-from distinv.files.doubts import ALREADY_IN_STOCK, acknowledgement_of, stays_checked, subjects_of
+from distinv.files.doubts import ABOUT_LINES, acknowledgement_of, stays_checked, subjects_of
 from distinv.files.questions import asking
 from distinv.files.reading.options import ReadingOptions, overridden
 from distinv.files.reviewing.comparing import only_gained_unknown_columns, roles_in
@@ -52,7 +52,7 @@ def confirmed(report: ImportReport) -> ImportReport:
     assert report.layout is not None
     layout = report.layout
     for doubt in report.doubts:
-        if doubt.kind == ALREADY_IN_STOCK:
+        if doubt.kind in ABOUT_LINES:
             continue
         if stays_checked(doubt):
             layout = layout.with_decisions(map(acknowledgement_of, subjects_of(doubt)))

@@ -1,0 +1,142 @@
+"""Find the lines that earlier files without order numbers have booked.
+
+Such a line has the reference `file ID:LINE`. The ledger cannot be searched for a part of a
+reference, so the search follows the file's levels. Archived lines are left to `ArchiveCheck`.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Mapping
+from functools import partial
+from typing import NamedTuple
+
+from distinv.api import paging
+from distinv.api.arguments import time_us_of
+from distinv.api.backend import Backend
+from distinv.api.history.entries import ledger_as_booked
+from distinv.files.checking.preview import Key
+from distinv.files.orders.ledger import BookedOrders
+
+_PAGE_PREFIX = "(?:[0-9a-f]{8}/)?"
+"""Matches the prefix with which the live page books a file a second time, if there is one."""
+_SAMPLED_LEVELS = 5
+_SAMPLED_ENTRIES = 1_000
+"""Number of a level's latest entries in which an equal file is searched."""
+_COMPARED_FILES = 10
+_SPARE_LINES = 20
+"""Number of further lines that an equal file may have, such as titles and empty ones."""
+
+
+class Goods(NamedTuple):
+    level: Key
+    quantity: int
+    """The sold units. A return is negative."""
+
+
+class SaleLine(NamedTuple):
+    """A line without an order number, either in the file or in the ledger."""
+
+    reference: str
+    goods: Goods
+    time_us: int | None
+    day: str
+    """The date as its file writes it, or ""."""
+
+
+class _Entry(NamedTuple):
+    reference: str
+    file: str
+    """The reference without its line number."""
+    goods: Goods
+
+
+class BookedLines:
+    """Searches the ledger for the lines of other files with the same `reference_prefix`."""
+
+    def __init__(self, backend: Backend, prefix: str, file_id: str) -> None:
+        self._backend = backend
+        self._own_file = f"{prefix}file {file_id}"
+        start = re.escape(prefix) or _PAGE_PREFIX
+        self._reference = re.compile(rf"(?P<file>{start}file [0-9a-f]+):[0-9]+")
+
+    async def since(self, times_us: Mapping[Key, int], wanted: set[Goods]) -> list[SaleLine]:
+        """Return the lines with the wanted goods that are no older than the time of their level."""
+
+        async def search(backend: Backend, level: Key) -> list[str]:
+            entries = await self._entries(backend, level, since_us=times_us[level])
+            return [entry.reference for entry in entries if entry.goods in wanted]
+
+        references: set[str] = set()
+        for found in await self._backend.run_each(search, list(times_us)):
+            references.update(found)
+        return await self._load(references)
+
+    async def has_equal_file(self, goods: Counter[Goods], last_line: int) -> bool:
+        """Return whether one file has booked exactly these goods, in any order."""
+        files = await self._similar_files(goods)
+        numbers = range(1, last_line + _SPARE_LINES)
+        for file in files[:_COMPARED_FILES]:
+            lines = await self._load({f"{file}:{number}" for number in numbers})
+            if Counter(line.goods for line in lines) == goods:
+                return True
+        return False
+
+    async def _similar_files(self, goods: Counter[Goods]) -> list[str]:
+        """Return the files that have the same lines for a sample of levels, the latest first."""
+        levels = list(dict.fromkeys(each.level for each in goods))[:_SAMPLED_LEVELS]
+        search = partial(self._entries, limit=_SAMPLED_ENTRIES + goods.total())
+        by_file: defaultdict[str, Counter[Goods]] = defaultdict(Counter)
+        for entries in await self._backend.run_each(search, levels):
+            # A line that was undone and booked again has two equal entries.
+            for entry in dict.fromkeys(entries):
+                by_file[entry.file][entry.goods] += 1
+        sample = Counter(each for each in goods.elements() if each.level in levels)
+        return [file for file, found in by_file.items() if found == sample]
+
+    async def _entries(
+        self, backend: Backend, level: Key, *, since_us: int = 0, limit: int | None = None
+    ) -> list[_Entry]:
+        """Return the lines among a level's latest entries, including undone ones."""
+        sku, location = level
+        # The filter `since` would be rejected if that time is archived.
+        listing = partial(ledger_as_booked, sku=sku, location=location, newest_first=True)
+        # The pages keep their default size, because many searches run at once.
+        entries = paging.rows(backend.cluster_of(sku), lambda after, limit: listing(after=after))
+        found = []
+        entries_read = 0
+        async for entry in entries:
+            if entries_read == limit or time_us_of(entry.at) < since_us:
+                break
+            entries_read += 1
+            if entry.occurred_at is not None and time_us_of(entry.occurred_at) < since_us:
+                continue
+            match = self._reference.fullmatch(entry.reference or "")
+            if match is None or match["file"] == self._own_file:
+                continue
+            if entry.kind in ("ship", "fulfill", "receive"):
+                found.append(_Entry(match[0], match["file"], Goods(level, -entry.delta)))
+        return found
+
+    async def _load(self, references: set[str]) -> list[SaleLine]:
+        if not references:
+            return []
+        ledger = BookedOrders(self._backend, has_locations=True)
+        await ledger.load(references)
+        return await self._backend.run_blocking(partial(lines_in, ledger, sorted(references)))
+
+
+def lines_in(ledger: BookedOrders, references: Iterable[str]) -> list[SaleLine]:
+    """Return the lines that are booked under these references, and have not been undone."""
+    lines = []
+    for reference in filter(ledger.has, references):
+        balance = ledger.balance(reference)
+        movements = balance.sold_by or balance.returned_by
+        if not movements:
+            continue
+        movement = movements[-1]
+        for level, delta in movement.deltas.items():
+            goods = Goods(level, -delta)
+            lines.append(SaleLine(reference, goods, movement.occurred_us, movement.day))
+    return lines

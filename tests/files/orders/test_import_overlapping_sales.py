@@ -1,0 +1,137 @@
+"""Files of sales without order numbers that repeat the lines of other files."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from datetime import timedelta
+from pathlib import Path
+
+import pytest
+from support.files.order_imports import WEEKS_US, OrderImportStore, counts
+from support.inventory.archiving import archive_up_to
+
+from distinv.model import datetime_of
+
+DATED = "Date,Code,Qty"
+UNDATED = "Code,Qty"
+ALL = {"unnumbered_sales": True}
+BY_DAY = {**ALL, "times": {"Date": "day-end"}}
+SKIP = {"changed_orders": "skip-repeats"}
+
+
+@pytest.fixture
+def shop(tmp_path: Path) -> Iterator[OrderImportStore]:
+    with OrderImportStore(tmp_path) as store:
+        store.now.now_us += WEEKS_US
+        yield store
+
+
+def sheet(shop, *days_ago, goods="A,1"):
+    today = datetime_of(shop.now.now_us).date()
+    return " ".join(f"{today - timedelta(days=days)},{goods}" for days in days_ago)
+
+
+def doubts(report):
+    return [doubt for doubt in report.doubts if doubt.kind == "repeated_sales"]
+
+
+@pytest.mark.parametrize("first", ["day-start", "day-end", "ignore"])
+@pytest.mark.parametrize("second", ["day-end", "ignore"])
+def test_repeated_sales_are_doubted_however_they_were_dated(shop, first, second):
+    shop.load(DATED, sheet(shop, 9, 8), times={"Date": first}, **ALL)
+    options = {**ALL, "times": {"Date": second}}
+    (doubt,) = doubts(shop.load(DATED, sheet(shop, 9, 8, 7), dry_run=True, **options))
+    report = shop.load(DATED, sheet(shop, 9, 8, 7), **doubt.answers[0].added_to(options))
+    assert counts(report) == (1, 0, 2)
+    assert "repeats" not in report.layout.to_toml()
+    assert shop.sold() == [3, 0, 0]
+
+
+def test_doubt_about_repeated_sales_stops_nothing(shop):
+    shop.load(DATED, sheet(shop, 9), **BY_DAY)
+    assert doubts(shop.load(DATED, sheet(shop, 9, 8), **BY_DAY))
+    assert not doubts(shop.load(DATED, sheet(shop, 9, 7), changed_orders="book-repeats", **BY_DAY))
+    assert shop.sold() == [5, 0, 0]
+
+
+def test_each_booked_sale_matches_one_line_of_later_files(shop):
+    for days in (9,), (9, 9, 8), (7, 8, 9, 9, 9):
+        shop.load(DATED, sheet(shop, *days), **BY_DAY, **SKIP)
+        assert shop.sold() == [len(days), 0, 0]
+
+
+def test_other_sales_are_no_repeats(shop):
+    shop.load(DATED, sheet(shop, 9), **BY_DAY)
+    shop.load(f"Order,{DATED}", "17," + sheet(shop, 6), **BY_DAY)
+    rows = [sheet(shop, 8, 6), sheet(shop, 9, goods="A,2"), sheet(shop, 9, goods="B,1")]
+    assert not doubts(shop.load(DATED, " ".join(rows), **BY_DAY))
+    assert not doubts(shop.load(DATED, sheet(shop, 9, 5), reference_prefix="till 2/", **BY_DAY))
+
+
+def test_times_of_day_tell_repeated_sales_apart(shop):
+    day = sheet(shop, 9).partition(",")[0]
+    options = {**ALL, **SKIP, "times": {"Date": "use"}}
+    shop.load(DATED, f"{day}_10:00:30,A,1", **options)
+    assert counts(shop.load(DATED, f"{day}_15:00:30,A,1", **options)) == (1, 0, 0)
+    assert counts(shop.load(DATED, f"{day}_10:00,A,1", **options)) == (0, 0, 1)
+
+
+def test_identical_file_is_skipped_after_its_repeats_were_left_out(shop):
+    shop.load(DATED, sheet(shop, 9), **BY_DAY)
+    shop.load(DATED, sheet(shop, 9, 9, 8), **BY_DAY, **SKIP)
+    report = shop.load(DATED, sheet(shop, 9, 9, 8), **BY_DAY)
+    assert (counts(report), doubts(report)) == ((0, 2, 1), [])
+
+
+@pytest.mark.parametrize(("options", "sold"), [(SKIP, [2, 100, 0]), ({}, [3, 100, 0])])
+def test_incomplete_import_with_repeats_is_continued(shop, options, sold):
+    shop.load(DATED, sheet(shop, 9), **BY_DAY)
+    rows = sheet(shop, 9, 8) + " " + sheet(shop, 7, goods="B,101")
+    assert shop.load(DATED, rows, on_error="skip", **BY_DAY, **options).refused == 1
+    shop.receive({"B": 1})
+    assert shop.load(DATED, rows, **BY_DAY, **options).applied == 1
+    assert shop.sold() == sold
+
+
+def test_last_line_of_an_incomplete_import_is_booked_although_it_may_repeat(shop):
+    shop.load(DATED, sheet(shop, 9, goods="B,60"), **BY_DAY)
+    rows = sheet(shop, 9) + " " + sheet(shop, 9, goods="B,60")
+    assert shop.load(DATED, rows, on_error="skip", **BY_DAY).refused == 1
+    shop.receive({"B": 20})
+    assert counts(shop.load(DATED, rows, **BY_DAY)) == (1, 1, 0)
+
+
+def test_undone_sales_are_not_repeated(shop):
+    shop.undo_import(shop.load(DATED, sheet(shop, 9), **BY_DAY).import_id)
+    shop.undo_import(shop.load(UNDATED, "B,1 C,2", **ALL).import_id)
+    assert not doubts(shop.load(DATED, sheet(shop, 9, 8), **BY_DAY))
+    assert not doubts(shop.load(UNDATED, "C,2 B,1", **ALL))
+
+
+def test_repeated_return_is_left_out(shop):
+    options = {**BY_DAY, **SKIP, "unmatched_returns": "receive"}
+    rows = sheet(shop, 9, goods="A,3") + " " + sheet(shop, 8, goods="A,-1")
+    shop.load(DATED, rows, **options)
+    assert counts(shop.load(DATED, rows + " " + sheet(shop, 7), **options)) == (1, 0, 2)
+
+
+@pytest.mark.parametrize(
+    ("rows", "is_doubted"),
+    [("B,1 A,2 A,2", True), ("A,2 B,1", False), ("A,2 A,2", False), ("A,2 A,2 B,1 C,1", False)],
+)
+def test_undated_sales_are_doubted_if_all_lines_equal_a_file(shop, rows, is_doubted):
+    shop.load(UNDATED, "A,2 A,2 B,1", **ALL)
+    assert bool(doubts(shop.load(UNDATED, rows, dry_run=True, **ALL))) == is_doubted
+    assert bool(shop.load(UNDATED, rows, **ALL, **SKIP).applied) != is_doubted
+
+
+@pytest.mark.slow
+def test_repeated_sales_are_found_beside_an_archive(shop):
+    shop.load(DATED, sheet(shop, 9), **BY_DAY)
+    archived = shop.put_item("D").version
+    shop.now.now_us += WEEKS_US
+    shop.load(DATED, sheet(shop, 23, 5), **BY_DAY, **SKIP)
+    archive_up_to(shop, archived)
+    report = shop.load(DATED, sheet(shop, 23, 5, -1), on_error="skip", **BY_DAY, **SKIP)
+    assert [question.kind for question in report.questions] == ["archived_order"]
+    assert shop.sold() == [3, 0, 0]
