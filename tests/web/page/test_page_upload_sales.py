@@ -59,6 +59,6 @@ async def test_answers_about_sales_survive_a_new_column(tab, client):
     await choose(tab, "each line as a sale")
     await choose(tab, "just the lines")
     await tab.press("Book the file")
-    await tab.upload("Code,Product,Qty,Cashier\nMUG,Mug,2,Jo\nBAG,Bag,1,Jo\n", "orders")
+    await tab.upload("Code,Product,Qty,Cashier\nMUG,Mug,3,Jo\nBAG,Bag,1,Jo\n", "orders")
     await tab.press("Book the file")
-    assert await mugs(client) == 6
+    assert await mugs(client) == 5

@@ -1,0 +1,119 @@
+"""The questions and warnings of a preview whose file follows earlier uploads."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+
+import pytest
+from support.web.asgi_shop import running_page
+from support.web.markup import text_of
+from support.web.tab import Tab
+
+from distinv.testing import MemoryCluster, jumping_clock
+
+pytestmark = [pytest.mark.anyio, pytest.mark.slow]
+
+QUESTION = "Are these sales already booked?"
+UNDATED = "Sales without a time are subtracted now"
+
+
+@pytest.fixture
+def anyio_backend():
+    return jumping_clock("asyncio")
+
+
+@pytest.fixture
+async def client(no_saved_layouts):
+    async with MemoryCluster(1) as cluster, cluster.client() as client:
+        for sku in "MUG", "CUP", "JUG":
+            await client.put_item(sku)
+        await client.receive({"MUG": 40, "CUP": 12})
+        yield client
+
+
+@pytest.fixture
+async def tab(client):
+    async with running_page(client) as (app, _):
+        yield Tab(app)
+
+
+async def choose(tab, label):
+    return await tab.press("Update the preview", **tab.choice(label))
+
+
+async def mugs(client):
+    return (await client.level("MUG")).on_hand
+
+
+def above_buttons(tab):
+    return text_of(tab.html.partition('<div id="preview-actions"')[0])
+
+
+def sheet(days):
+    return "Date,Code,Qty\n" + "".join(f"2020-03-{13 + day},MUG,1\n" for day in range(days))
+
+
+async def test_repeated_sales_must_be_answered_for_each_file(tab, client):
+    await tab.upload(sheet(2), "orders")
+    await choose(tab, "each line as a sale")
+    await tab.press("Book the file")
+    for days, label, left in (4, "out these", 36), (5, "out these", 35), (1, "lines too", 34):
+        assert QUESTION in await tab.upload(sheet(days), "orders")
+        assert "Book the file" not in tab.text
+        await choose(tab, label)
+        await tab.press("Book the file")
+        assert await mugs(client) == left
+
+
+async def test_sales_that_are_booked_after_the_preview_are_asked_about(tab, client):
+    await tab.upload(sheet(3), "orders")
+    await choose(tab, "each line as a sale")
+    book_longer_sheet = tab.button("Book the file")
+    await tab.upload(sheet(2), "orders")
+    await choose(tab, "each line as a sale")
+    await tab.press("Book the file")
+    assert QUESTION in await book_longer_sheet()
+    assert await mugs(client) == 38
+
+
+@pytest.mark.parametrize("reason", ["count", "correction"])
+async def test_undated_sales_after_a_list_get_a_notice(tab, client, reason):
+    await client.set_on_hand("MUG", 40, reason=reason, force=True)
+    assert UNDATED not in await tab.upload("reference,sku,quantity\n1,CUP,2\n", "orders")
+    await tab.upload("reference,sku,quantity\n1,MUG,25\n", "orders")
+    assert UNDATED in above_buttons(tab)
+    assert "Happened at" in above_buttons(tab)
+    assert tab.html.count('name="arrived_at"') == 1
+
+
+async def test_time_of_undated_sales_keeps_the_counted_stock(tab, client):
+    await client.set_on_hand("MUG", 40, reason="count", force=True)
+    assert UNDATED in await tab.upload("reference,sku,quantity\n1,MUG,25\n", "orders")
+    await tab.press("Update the preview", arrived_at="2020-03-13T12:00", utc_offset="+00:00")
+    assert UNDATED not in tab.text
+    await tab.press("Book the file")
+    assert await mugs(client) == 40
+
+
+async def test_undated_sales_after_an_old_count_get_no_notice(tab, client):
+    counted_at = (await client.ledger()).items[0].at - timedelta(hours=25)
+    await client.set_on_hand("JUG", 40, reason="count", force=True, occurred_at=counted_at)
+    assert UNDATED not in await tab.upload("reference,sku,quantity\n1,JUG,25\n", "orders")
+
+
+async def test_preview_names_the_items_that_a_list_lacks(tab, client):
+    await client.put_location("van")
+    await client.receive({"JUG": 3}, location="van")
+    await tab.upload("sku,location,on_hand\nMUG,main,31\n")
+    assert "keep their stock: 'CUP'." in above_buttons(tab)
+    assert "keep their stock" not in await tab.upload("sku,location,on_hand\nJUG,van,2\n")
+
+
+async def test_doubt_with_a_single_answer_is_a_remark(tab, client):
+    await client.set_on_hand("MUG", 40, force=True)
+    await tab.upload("sku,quantity,occurred_at\nMUG,5,2020-03-13 12:00Z\n", "receive")
+    assert "may already be in the stock" in above_buttons(tab)
+    assert tab.text.count("may already be in the stock") == 1
+    assert "Questions about this file" not in tab.text
+    await tab.press("Book the file")
+    assert await mugs(client) == 45
