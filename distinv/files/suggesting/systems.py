@@ -33,6 +33,25 @@ def _columns(columns: Mapping[str, str]) -> Mapping[str, Sequence[str]]:
 
 
 @frozen(kw_only=True)
+class RemovalRule:
+    """The statuses of a line that was removed from its order, but is still exported.
+
+    Such a line is `waiting`, although its order and another of its lines are `shipped`.
+    """
+
+    order_column: str = field(converter=heading_of)
+    line_column: str = field(converter=heading_of)
+    shipped: str = field(converter=heading_of)
+    waiting: str = field(converter=heading_of)
+    needs_shipping_column: str = field(converter=heading_of)
+    """A line with a no in this column can stay `waiting`, although it is sold."""
+
+
+def _removal_rule(fields: Mapping[str, str] | None) -> RemovalRule | None:
+    return None if fields is None else RemovalRule(**fields)
+
+
+@frozen(kw_only=True)
 class System:
     """The export format of one shop system. Its texts are normalized with `heading_of`."""
 
@@ -61,6 +80,7 @@ class System:
     """Whether several lines for the same level are added up."""
     skip: Sequence[Mapping[str, Any]] = ()
     """Rules like `SkipRule`, by column name. Only those with `items` apply to a list of items."""
+    removal: RemovalRule | None = field(default=None, converter=_removal_rule)
     source: str = ""
     """The source that confirms the format. Without one, the format is only a suggestion."""
 

@@ -1,0 +1,148 @@
+"""Shipped orders that have lost a line, or that are cancelled afterwards."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+from support.files.order_imports import PLAIN, OrderImportStore, counts
+
+from distinv import ImportReport, StatusCount
+
+pytestmark = pytest.mark.slow
+
+SHOPIFY = (
+    "Name,Financial Status,Fulfillment Status,Cancelled at,Lineitem quantity,Lineitem sku,"
+    "Lineitem requires shipping,Lineitem fulfillment status"
+)
+WAITING = "#1,paid,unfulfilled,,2,A,true,pending #1,,,,3,B,true,pending"
+WITHOUT_A = "#1,paid,fulfilled,,2,A,true,pending #1,,,,3,B,true,fulfilled"
+SHIPPED = "#1,paid,fulfilled,,2,A,true,fulfilled #1,,,,3,B,true,fulfilled"
+TIME = "2099-03-02_10:00:00_+0100"
+RESTOCK = {"counted_cancellations": "restock"}
+
+
+@pytest.fixture
+def shop(tmp_path: Path) -> Iterator[OrderImportStore]:
+    with OrderImportStore(tmp_path) as shop:
+        yield shop
+
+
+def cancelled(rows: str) -> str:
+    return rows.replace("fulfilled,,", f"fulfilled,{TIME},", 1)
+
+
+def count(shop: OrderImportStore, **units: int) -> None:
+    shop.wait(3_600)
+    for sku, on_hand in units.items():
+        shop.set_on_hand(sku, on_hand, force=True, reason="count")
+    shop.wait(3_600)
+
+
+def warnings_of(report: ImportReport) -> list[str]:
+    return [doubt.text for doubt in report.doubts if "after they were shipped" in doubt.text]
+
+
+# --- removed lines ----------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(
+    ("rows", "sold"),
+    [
+        (WITHOUT_A, [0, 3, 0]),
+        ("#1,paid,fulfilled,,2,A,true,fulfilled #1,,,,3,B,true,pending", [2, 0, 0]),
+        ("#1,paid,fulfilled,,2,A,true,fulfilled #1,,,,2,A,true,pending", [2, 0, 0]),
+        (f"{WITHOUT_A} #1,,,,1,C,false,pending", [0, 3, 1]),
+        (f"{WITHOUT_A} #1,,,,1,C,FALSE,pending #1,,,,1,GONE,true,pending", [0, 3, 1]),
+        (f"{WITHOUT_A} #2,paid,partial,,1,A,true,fulfilled #2,,,,1,C,true,pending", [1, 3, 1]),
+        (f"{WITHOUT_A} #2,paid,fulfilled,,1,C,true,pending", [0, 3, 1]),
+    ],
+    ids=["first", "last", "added again", "no shipping", "no item", "partial", "all pending"],
+)
+def test_only_a_removed_line_is_not_sold(
+    shop: OrderImportStore, rows: str, sold: list[int]
+) -> None:
+    report = shop.load(SHOPIFY, rows)
+    assert (report.errors, report.doubts, shop.sold()) == ((), (), sold)
+    assert counts(shop.load(SHOPIFY, rows))[0] == 0
+
+
+@pytest.mark.parametrize("statuses", [{}, {"pending": "sold"}])
+def test_removed_line_is_recognized_with_a_saved_layout(
+    shop: OrderImportStore, statuses: dict[str, Any]
+) -> None:
+    layout = shop.load(SHOPIFY, WAITING, statuses=statuses, dry_run=True).layout
+    report = shop.load(SHOPIFY, f"{WITHOUT_A} #1,,,,1,C,false,pending", layout=layout)
+    assert shop.sold() == [0, 3, 1]
+    assert StatusCount("pending (removed)", 1, "cancel") in report.statuses
+
+
+def test_removed_line_is_sold_if_the_user_says_so(shop: OrderImportStore) -> None:
+    shop.load(SHOPIFY, WITHOUT_A, statuses={"pending (removed)": "sold"})
+    assert shop.sold() == [2, 3, 0]
+
+
+@pytest.mark.parametrize("options", [{}, RESTOCK])
+def test_booked_removed_line_is_put_back_once(
+    shop: OrderImportStore, options: dict[str, Any]
+) -> None:
+    shop.load(SHOPIFY, WAITING)
+    for _ in range(2):
+        report = shop.load(SHOPIFY, WITHOUT_A, **options)
+        assert (report.errors, report.doubts, shop.sold()) == ((), (), [0, 3, 0])
+
+
+@pytest.mark.parametrize("options", [{}, RESTOCK])
+def test_removed_line_adds_nothing_to_a_count(
+    shop: OrderImportStore, options: dict[str, Any]
+) -> None:
+    shop.load(SHOPIFY, WAITING)
+    count(shop, A=100)
+    (doubt,) = shop.load(SHOPIFY, WITHOUT_A, **options).doubts
+    assert "'A' in line 2" in doubt.text
+    assert [answer.options for answer in doubt.answers] == [{}]
+    assert shop.sold() == [0, 3, 0]
+
+
+# --- cancellations after shipping -------------------------------------------------------------
+
+
+@pytest.mark.parametrize("is_booked", [True, False])
+@pytest.mark.parametrize("options", [{}, RESTOCK])
+def test_shipped_cancellation_is_doubted_once_and_a_count_settles_it(
+    shop: OrderImportStore, options: dict[str, Any], is_booked: bool
+) -> None:
+    if is_booked:
+        shop.load(SHOPIFY, SHIPPED)
+    rows = f"{cancelled(SHIPPED)} #2,refunded,unfulfilled,{TIME},1,C,true,pending"
+    (text,) = warnings_of(shop.load(SHOPIFY, rows, **options))
+    assert "not sold: '#1'. " in text
+    assert text.endswith("count these items after the import: 'A', 'B'")
+    count(shop, A=98, B=97)
+    assert shop.load(SHOPIFY, rows, **options).doubts == ()
+    assert shop.sold() == [2, 3, 0]
+
+
+@pytest.mark.parametrize(
+    ("headings", "rows", "skus"),
+    [
+        (SHOPIFY, cancelled(WITHOUT_A), "'B'"),
+        (SHOPIFY, f"#1,paid,partial,{TIME},2,A,true,fulfilled #1,,,,3,B,true,pending", "'A'"),
+        (SHOPIFY, SHIPPED.replace("paid", "voided"), "'A', 'B'"),
+        (f"{PLAIN},status,cancelled", "#1,A,0,shipped,yes #1,B,3,shipped,yes", "'B', 'A'"),
+        (SHOPIFY, cancelled(WAITING), None),
+        (SHOPIFY, cancelled(SHIPPED).replace("paid,fulfilled", "refunded,restocked"), None),
+        (SHOPIFY, WITHOUT_A, None),
+        (f"{PLAIN},status,Line status", "#1,A,2,completed,void #1,B,3,completed,void", None),
+    ],
+)
+def test_shipped_cancellation_names_only_goods_that_have_left(
+    shop: OrderImportStore, headings: str, rows: str, skus: str | None
+) -> None:
+    shop.load(PLAIN, "#1,A,2 #1,B,3")
+    report = shop.load(headings, rows)
+    assert report.errors == ()
+    named = [text.rpartition(": ")[2] for text in warnings_of(report)]
+    assert named == ([skus] if skus else [])

@@ -1,0 +1,70 @@
+"""The page's advice on orders that were shipped after a count, or cancelled after shipping."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime, timedelta
+
+import pytest
+from support.web.asgi_shop import running_page
+from support.web.tab import Tab
+
+from distinv.testing import MemoryCluster, jumping_clock
+
+pytestmark = [pytest.mark.anyio, pytest.mark.slow]
+
+BOOK = "Book the file"
+SHOPIFY = (
+    "Name,Financial Status,Fulfillment Status,Fulfilled at,Created at,Lineitem quantity,"
+    "Lineitem sku,Lineitem fulfillment status,Cancelled at\n"
+)
+ADVICE = "Choose the shipping date if that count or list included the goods of unshipped orders"
+
+
+@pytest.fixture
+def anyio_backend():
+    return jumping_clock("asyncio")
+
+
+@pytest.fixture
+async def client(no_saved_layouts):
+    """A client of a shop that counted 30 mugs five days ago."""
+    async with MemoryCluster(1) as cluster, cluster.client() as client:
+        await client.put_item("MUG")
+        await client.set_on_hand("MUG", 30, reason="count", force=True, occurred_at=ago(5))
+        yield client
+
+
+@pytest.fixture
+async def tab(client):
+    async with running_page(client) as (app, _):
+        yield Tab(app)
+
+
+def ago(days):
+    return datetime.now(UTC).replace(microsecond=0) - timedelta(days=days)
+
+
+async def preview(tab, file):
+    await tab.open("/ui/files")
+    return await tab.form("upload").submit(tab, file, kind="orders")
+
+
+async def test_page_warns_of_each_shipped_order_that_is_cancelled(client, tab):
+    rows = [f"#{number},paid,fulfilled,{ago(2)},{ago(3)},3,MUG,fulfilled," for number in (1, 2)]
+    await preview(tab, SHOPIFY + "\n".join(rows))
+    await tab.press(BOOK)
+    for number in 1, 2:  # Booking the first cancellation must not silence the second.
+        rows[number - 1] += str(ago(1))
+        text = await preview(tab, SHOPIFY + "\n".join(rows))
+        assert f"after they were shipped, and are treated as not sold: '#{number}'." in text
+        assert "count these items after the import: 'MUG'" in text
+        await tab.press(BOOK)
+        assert await client.available("MUG") == 24 + 3 * number
+
+
+async def test_departure_question_says_how_to_choose_among_columns(tab):
+    row = f"#1,paid,fulfilled,{ago(4)},{ago(6)},3,MUG,fulfilled,"
+    assert ADVICE in await preview(tab, SHOPIFY + row)
+    text = await preview(tab, f"Order,Zorp,SKU,Quantity\n1,{ago(6)},MUG,3")
+    assert "the file does not settle it" in text
+    assert ADVICE not in text
