@@ -20,6 +20,7 @@ from distinv.errors import (
 )
 from distinv.model import Count, CountLine, Item
 from distinv.web.page import counting, header, queued
+from distinv.web.page.imported_orders import imports_orders
 from distinv.web.page.language import FormError
 from distinv.web.page.listing import (
     FilteredRows,
@@ -74,7 +75,13 @@ async def listing(visit: Visit) -> Response:
     counts = still_open + closed
     page, pages = page_number(visit, len(counts), _STOCKTAKES_SHOWN)
     shown = counts[(page - 1) * _STOCKTAKES_SHOWN : page * _STOCKTAKES_SHOWN]
-    return visit.render("stocktakes", counts=shown, page=page, pages=pages)
+    return visit.render(
+        "stocktakes",
+        counts=shown,
+        page=page,
+        pages=pages,
+        imports_orders=await imports_orders(visit),
+    )
 
 
 async def begin(visit: Visit) -> Response:
@@ -112,8 +119,10 @@ async def stocktake(
         show = ""
         rows = _differences_first(count)
     page, pages = page_number(visit, len(rows), ROWS)
+    is_after_scan = bool(visit.form) or "last" in visit.query  # A scan must not wait for a search.
     return visit.render(
         "stocktake",
+        imports_orders=await imports_orders(visit, may_search=may_count and not is_after_scan),
         copy=visit.stock.copy,
         count=count,
         show=show,
