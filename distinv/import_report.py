@@ -70,8 +70,8 @@ class ImportReport(PlainData):
     """The columns, dates and texts that could matter, but were not used. Each is also logged as a
     warning, and `notes` has its text. The last answer confirms what the import did, and ends the
     doubt. The kind `already_in_stock` instead warns of lines that a count or an overwrite may
-    already include. Its only answer has no options, unless its subject is the option
-    `counted_cancellations`.
+    already include, or of orders that were cancelled after shipping. Its only answer has no
+    options, unless its subject is the option `counted_cancellations`.
     """
     outcome: Literal["applied", "partial", "rejected", "unchanged", "previewed"] = field(init=False)
     """Summary of the run. It is `rejected` if lines were rejected and this run applied none, and

@@ -144,6 +144,8 @@ class Evidence:
             return competition("sku", [column.label, column.heading_for("sku")])
         if not file.wanted.amount:  # A list of items changes no stock.
             return None
+        if quantity_doubts.holds_refunded_money(column, file):
+            return None
         question = (
             location_doubts.ask_if_location(column, file)
             or quantity_doubts.ask_if_packs(column, file)
@@ -162,6 +164,8 @@ class Evidence:
             return None
         if column.label in (column.heading_for("reason"), column.heading_for("note")):
             return None
+        if quantity_doubts.holds_refunded_money(column, file):
+            return quantity_doubts.doubt_refunded_money(column)
         return (
             location_doubts.doubt_location(column, file)
             or status_doubts.ask_if_status(column, file)

@@ -16,7 +16,7 @@ from distinv.files.words import heading_of, words_in
 _NUMBER = re.compile(r"(?:[^\W\d]+\.? )?(?=\S*\d)\S+(?: [\d/-]+)*")
 """Matches `1001`, `S-17a` or `INV 2026 17`."""
 _LETTER_CODE = re.compile(r"[A-Za-z]+[A-Z][A-Za-z]*")
-_TIME_OR_PRICE = re.compile(r"\d\d?:\d\d.*|\W?\d+[.,](?!0$)\d\d?")
+_TIME_OR_PRICE = re.compile(r"\d\d?:\d\d.*|\W{0,3}\d+[.,](?!0$)\d\d?\W?|[\d.,+ -]+%")
 _INDEX_HEADINGS = ("", "index", "unnamed0")
 """The headings under which pandas writes its index, in every language."""
 _OTHER_SUBJECTS = (
@@ -43,7 +43,7 @@ def may_be_order_numbers(heading: str, cells: Sequence[str]) -> bool:
         if not is_id and mentions(heading, *_OTHER_SUBJECTS):
             return False
         return _are_mostly(_NUMBER, cells) or (is_id and _are_mostly(_LETTER_CODE, cells))
-    if mentions(heading, *_OTHER_SUBJECTS) or topic_of(heading) in ("place", "kind"):
+    if mentions(heading, *_OTHER_SUBJECTS) or topic_of(heading) in ("place", "kind", "reversal"):
         return False
     if matches("name", heading):  # Shopify calls `#1001` the name of an order.
         return all(cell.startswith("#") for cell in cells)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import re
 from collections.abc import Iterable, Sequence
 
 from attrs import evolve
@@ -31,6 +32,8 @@ _DELIVERY_RANKS: dict[Subject, int] = {"shipped": 1, "received": 2, "counted": 3
 """The higher its rank, the closer a quantity is to what is on the shelf. A plain `Qty` has 0."""
 _PACKS = set(map(heading_of, PACKS)) - words_for("mark_stocked_as_one").keys
 _UNIT_HEADINGS = tuple(GROUPS["unit"][0])
+_MONEY = re.compile(r"\W{0,4}\d[\d.,' ]*?(?:[.,]\d\d)\W{0,3}")
+"""Matches a sum with cents, such as `10.00` or `-$1,200.50`."""
 _CONVINCING_ODDS = 12
 """A pattern counts as evidence if at most one file in this many would have it by coincidence."""
 
@@ -73,6 +76,37 @@ def doubt_numbers(column: ColumnSummary, file: FileSummary) -> Question | None:
     )
     other_answers = column.ask(text, _deductions(column, file)).answers
     return Question("column", label, text, (*_as_quantity(column, file), *other_answers))
+
+
+def holds_refunded_money(column: ColumnSummary, file: FileSummary) -> bool:
+    """Return whether a report of sales by item has sums of money under a heading like `Refunds`.
+
+    Read as units or as a status, they would give a wrong stock.
+    """
+    if file.wanted.subject != "orders" or column.heading_for("reference"):
+        return False
+    if not column.marks_reversals or mentions(column.label, "topic_quantity"):
+        return False
+    _number, quantity = column.first_difference
+    if _MONEY.fullmatch(quantity):  # This file writes its units in the same way.
+        return False
+    values = [value.strip() for value in column.signs_by_value if value.strip()]
+    sums = [value for value in values if value != "0"]
+    return bool(sums) and all(map(_MONEY.fullmatch, sums))
+
+
+def doubt_refunded_money(column: ColumnSummary) -> Question | None:
+    """Warn of refunds, unless there are none, or another column has their units."""
+    has_refunds = any(set(value) & set("123456789") for value in column.signs_by_value)
+    if not has_refunds or column.heading_for("returned_quantity"):
+        return None
+    text = Message(
+        "column {label!r:.60} has refunds of money, and not of units. Unless {used!r:.60} is "
+        "already net of returns, enter the returned goods separately",
+        label=column.label,
+        used=column.quantity_heading,
+    )
+    return Question("column", column.label, text, (ignore(column.label),))
 
 
 def merge_number_doubts(doubts: Sequence[Question], used: str) -> Question:

@@ -13,6 +13,8 @@ from support.web.asgi_shop import running_page
 from support.web.tab import Tab
 
 from distinv import Unavailable
+from distinv._util import clock
+from distinv.runtime import driver
 from distinv.testing import MemoryCluster, jumping_clock
 from distinv.web.page import upload_steps
 
@@ -56,9 +58,11 @@ EXPORTS = {
         "%Y-%m-%d",
     ),
     "Square": Export(
-        "Date,Time,Item,Qty,Price Point Name,SKU,Transaction ID,Event Type,Location",
-        "{sold},Mug,2.0,Regular,MUG,t{n},Payment,main\n{sold},Cup,1.0,Regular,CUP,t{n},Payment,main",
+        "Date,Time,Item,Qty,Price Point Name,SKU,Gross Sales,Transaction ID,Event Type,Location",
+        "{sold},Mug,2.0,Regular,MUG,$16.00,t{n},Payment,Corner Shop\n"
+        "{sold},Cup,1.0,Regular,CUP,$3.00,t{n},Payment,Corner Shop",
         "%m/%d/%Y,%H:%M:%S",
+        answer="every line at",
     ),
     "Amazon": Export(
         "amazon-order-id,purchase-date,last-updated-date,order-status,sku,quantity",
@@ -106,12 +110,17 @@ def ago(days):
 
 
 def month_of(export):
+    return file_of(export, range(export.newest_days_ago, export.newest_days_ago + ORDERS))
+
+
+def file_of(export, days_ago, today=0):
+    """Return an export with an order on each of these days, which is shipped on the next day."""
     lines = [export.headings]
-    for number in range(ORDERS):
-        days = export.newest_days_ago + number
-        sold = ago(days).strftime(export.date_format)
-        sent = ago(days - 1).strftime(export.date_format)
-        lines.append(export.order.format(n=5000 - number, sold=sold, sent=sent))
+    for days in days_ago:
+        sold_at = ago(days).replace(minute=0, second=0)
+        sold = sold_at.strftime(export.date_format)
+        sent = (sold_at + timedelta(days=1)).strftime(export.date_format)
+        lines.append(export.order.format(n=5000 + today - days, sold=sold, sent=sent))
     return "\n".join(lines)
 
 
@@ -158,6 +167,100 @@ async def test_last_months_orders_leave_the_stock_as_listed(client, tab, name, c
     rows = csv.DictReader(io.StringIO(tab.html.lstrip("\ufeff")))
     assert {row["SKU"]: int(row["Sold"]) for row in rows} == {"MUG": 2 * ORDERS, "CUP": ORDERS}
     assert not [record for record in caplog.records if record.name.startswith("distinv.files")]
+
+
+TRUE_ANSWERS = (
+    "every line at",
+    "each line",
+    "Leave out these lines",
+    "Created at",
+    "start of their day",
+    "these times",
+)
+
+
+async def book_truthfully(tab, file, kind="orders", date_format=ISO):
+    """Book a file, with the answers that are true for a shop whose exports overlap."""
+    await preview(tab, file, kind)
+    field_order = "day before the month" if date_format.startswith("%d") else "month before the day"
+    for label in field_order, *TRUE_ANSWERS:
+        if BOOK not in tab.text and re.search(rf"<span>[^<]*{label}", tab.html):
+            await choose(tab, label)
+    assert BOOK in tab.text, tab.text
+    await tab.press(BOOK)
+
+
+@pytest.fixture
+def skip_to_day(time_machine, monkeypatch):
+    """Start the clock on day 0. To the server, each skip looks like a suspended machine."""
+    start = datetime(2030, 5, 1, 12, tzinfo=UTC)  # The days of the first files could be months.
+    time_machine.move_to(start)
+    skipped = timedelta(0)
+    slept_us = clock.slept_us
+    monkeypatch.setattr(driver, "_CLOCK_US", 0)
+    for module in driver, clock:
+        monkeypatch.setattr(
+            module, "slept_us", lambda: slept_us() + skipped // timedelta(microseconds=1)
+        )
+
+    def skip(day):
+        nonlocal skipped
+        time_machine.shift(timedelta(days=day) - skipped)
+        skipped = timedelta(days=day)
+
+    return skip
+
+
+@pytest.mark.parametrize("anyio_backend", ["asyncio"])  # Virtual time would leave the calendar.
+@pytest.mark.parametrize("name", EXPORTS)
+async def test_three_weeks_of_overlapping_files_end_with_the_stock_on_the_shelf(
+    skip_to_day, client, tab, name
+):
+    order_days = [2, 3, 4, 5, 9, 10, 11, 15, 16, 19, 20]  # No order spans a list or the count.
+    broken_mugs = {6: 5, 14: 3}
+
+    def shelf(day):
+        orders = sum(each < day for each in order_days)
+        lost = sum(mugs for each, mugs in broken_mugs.items() if each < day)
+        return [100 - 2 * orders - lost, 100 - orders]
+
+    async def upload_list(day):
+        skip_to_day(day)
+        mugs, cups = shelf(day)
+        await book_truthfully(tab, f"SKU,Name,In stock\nMUG,Mug,{mugs}\nCUP,Cup,{cups}\n", "set")
+
+    async def upload_orders(day):
+        """Upload the orders of the last two weeks."""
+        skip_to_day(day)
+        days_ago = [day - each for each in order_days if 0 < day - each <= 14]
+        export = EXPORTS[name]
+        file = file_of(export, days_ago, today=day)
+        await book_truthfully(tab, file, date_format=export.date_format)
+        return [await client.available(sku) for sku in ("MUG", "CUP")]
+
+    await upload_list(0)
+    assert await upload_orders(7) == shelf(6)  # Nobody has noticed the broken mugs yet.
+    await upload_list(8)
+    assert await upload_orders(13) == shelf(13)
+    skip_to_day(18)
+    await tab.open("/ui/stocktakes")
+    await tab.press("Start a stocktake")
+    for sku, total in zip(("MUG", "CUP"), shelf(18), strict=True):
+        await tab.press("Count", code=sku, total=total)
+    await tab.open("/ui/stocktake?id=1&show=review")
+    await tab.press("Book the differences")
+    assert await upload_orders(22) == shelf(22)
+
+
+async def test_answer_about_dates_outlasts_the_question_about_the_store(client, tab):
+    await count_mugs(client, days_ago=40)
+    await client.put_item("CUP")
+    await preview(tab, month_of(EXPORTS["Square"]))
+    await choose(tab, "of now")
+    await choose(tab, "every line at")
+    await tab.press(BOOK)
+    sales = [entry async for entry in client.iter_ledger(sku="MUG") if entry.kind == "ship"]
+    assert [entry.occurred_at for entry in sales] == [None] * ORDERS
 
 
 def order(number, quantity, *, ordered, shipped):
