@@ -2,7 +2,7 @@
 
 pytest loads this plugin through the `distinv` entry point. Async tests can run under anyio's plugin
 (mark them `anyio` and select event loops with an `anyio_backend` fixture) or under pytest-asyncio
-in either mode. The rest of distinv is imported only when a fixture is used.
+in either mode. The rest of distinv is imported only when a fixture or a setting needs it.
 """
 
 from __future__ import annotations
@@ -17,7 +17,35 @@ if TYPE_CHECKING:
     from distinv.testing.cluster import CutNetwork, MemoryCluster
 
 
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addini(
+        "distinv_stand_in",
+        "keep the application's clients from real servers, and let its blocking ones use the "
+        "fixture distinv_inventory",
+        type="bool",
+        default=False,
+    )
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_load_initial_conftests(early_config: pytest.Config) -> None:
+    """Act before a `conftest.py` or pytest-django imports the application."""
+    _install_stand_in(early_config)
+
+
+def _install_stand_in(config: pytest.Config) -> None:
+    name = "distinv-stand-in"
+    if config.getini("distinv_stand_in") and not config.pluginmanager.has_plugin(name):
+        from distinv.testing.stand_in import StandIn
+
+        stand_in = StandIn()
+        stand_in.install()
+        config.add_cleanup(stand_in.uninstall)
+        config.pluginmanager.register(stand_in, name)
+
+
 def pytest_configure(config: pytest.Config) -> None:
+    _install_stand_in(config)  # A `conftest.py` may have loaded this plugin.
     if config.pluginmanager.hasplugin("asyncio"):
         config.pluginmanager.import_plugin("distinv.testing.pytest_asyncio_plugin")
 

@@ -1,0 +1,163 @@
+"""The pytest setting `distinv_stand_in`, which keeps an application's clients from real servers.
+
+An application creates its clients at import time, and hands them to other objects, such as a
+`Checkout`. A test cannot find and replace them all, so this module patches their classes instead.
+
+Every client, whether blocking or partitioned, opens its sockets through `InventoryClient._open`.
+That method refuses unless the client belongs to a test cluster. A blocking client never gets that
+far, because it borrows the connection of the current test's `distinv_inventory`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Generator
+from contextlib import AsyncExitStack
+from functools import wraps
+from typing import Any
+from weakref import WeakKeyDictionary, WeakSet
+
+import pytest
+
+from distinv.api.backend import backend_of
+from distinv.api.watching import Watch
+from distinv.client.client import InventoryClient
+from distinv.errors import ConfigError
+from distinv.sync import client as blocking
+from distinv.sync.client import LiveStock, ThreadBackend
+from distinv.testing.processes import ServerProcesses
+from distinv.transport.faulty import FaultyFactory
+from distinv.transport.memory import MemoryNetwork
+
+_CAUSE = "the pytest setting distinv_stand_in keeps this client of {name!r} from real servers"
+_NO_FIXTURE = (
+    f"{_CAUSE}. Give the test the fixture `distinv_inventory`, whose inventory the client then "
+    "uses. Do not call the client while your application is imported"
+)
+_NO_STAND_IN = (
+    f"{_CAUSE}. Only a distinv.sync.InventoryClient can use `distinv_inventory` instead. Pass your "
+    "application a client of a test cluster, such as `distinv_cluster.client()`"
+)
+_WRONG_FIXTURE = (
+    f"{_CAUSE}. Your fixture `distinv_inventory` must return the blocking client of a test "
+    "cluster, such as `MemoryCluster(1).blocking_client()`"
+)
+
+
+class StandIn:
+    """A pytest plugin. Its patches last from `install` until pytest ends."""
+
+    def __init__(self) -> None:
+        self._patches = pytest.MonkeyPatch()
+        self._inventories: list[object] = []
+        """The values of the fixtures named `distinv_inventory` that are set up, innermost last."""
+        self._test_clients: WeakSet[InventoryClient] = WeakSet()
+        self._test_cluster_names: set[str] = set()
+        """The names of all `ServerProcesses`, each of which has a random suffix."""
+        self._is_redirected: WeakKeyDictionary[ThreadBackend[Any], bool] = WeakKeyDictionary()
+        self._sources: WeakKeyDictionary[LiveStock, ThreadBackend[Any]] = WeakKeyDictionary()
+        """The backend from which each cache has been loaded."""
+
+    @pytest.hookimpl(wrapper=True)
+    def pytest_fixture_setup(
+        self, fixturedef: pytest.FixtureDef[object], request: pytest.FixtureRequest
+    ) -> Generator[None, object, object]:
+        """Follow the fixture by its name, because a project may define its own."""
+        value = yield
+        if fixturedef.argname == "distinv_inventory":
+            self._inventories.append(value)
+            request.addfinalizer(self._inventories.pop)
+        return value
+
+    def install(self) -> None:
+        self._recognize_test_clusters()
+        self._guard_opening()
+        self._redirect_blocking_clients()
+
+    def uninstall(self) -> None:
+        # A thread of the application, such as a till's, may outlive the run.
+        for backend, is_redirected in list(self._is_redirected.items()):
+            if is_redirected:
+                backend.close()
+        self._patches.undo()
+
+    def _recognize_test_clusters(self) -> None:
+        init_client = InventoryClient.__init__
+        init_processes = ServerProcesses.__init__
+
+        @wraps(init_client)
+        def note_client(client: InventoryClient, *arguments: Any, **options: Any) -> None:
+            init_client(client, *arguments, **options)
+            factories = options.get("transport"), options.get("discovery")
+            is_in_memory = any(map(_is_in_memory, factories))
+            if is_in_memory or backend_of(client).cluster_name in self._test_cluster_names:
+                self._test_clients.add(client)
+
+        @wraps(init_processes)
+        def note_processes(servers: ServerProcesses, *arguments: Any, **options: Any) -> None:
+            init_processes(servers, *arguments, **options)
+            self._test_cluster_names.add(servers.cluster)
+
+        self._patches.setattr(InventoryClient, "__init__", note_client)
+        self._patches.setattr(ServerProcesses, "__init__", note_processes)
+
+    def _guard_opening(self) -> None:
+        open_client = InventoryClient._open
+
+        async def open_test_client(client: InventoryClient, stack: AsyncExitStack) -> Any:
+            if client not in self._test_clients:
+                raise ConfigError(_NO_STAND_IN.format(name=backend_of(client).cluster_name))
+            return await open_client(client, stack)
+
+        self._patches.setattr(InventoryClient, "_open", open_test_client)
+
+    def _redirect_blocking_clients(self) -> None:
+        connection = ThreadBackend.connection
+        start_watch = ThreadBackend.start_watch
+        live = LiveStock._live
+
+        def acting_connection(backend: ThreadBackend[Any]) -> Any:
+            return connection(self._acting(backend))
+
+        def start_acting_watch(backend: ThreadBackend[Any], watch: Watch) -> None:
+            start_watch(self._acting(backend), watch)
+
+        def live_for_this_test(stock: LiveStock) -> Any:
+            if isinstance(stock._backend, ThreadBackend):
+                source = self._acting(stock._backend)
+                if self._sources.setdefault(stock, source) is not source:
+                    self._sources[stock] = source
+                    stock._running = {}
+            return live(stock)
+
+        self._patches.setattr(ThreadBackend, "connection", acting_connection)
+        self._patches.setattr(ThreadBackend, "start_watch", start_acting_watch)
+        self._patches.setattr(LiveStock, "_live", live_for_this_test)
+
+    def _acting(self, backend: ThreadBackend[Any]) -> ThreadBackend[Any]:
+        """Return the backend that takes a blocking client's calls. Raises ConfigError."""
+        if backend._closed or not self._needs_stand_in(backend):
+            return backend
+        if not self._inventories:
+            raise ConfigError(_NO_FIXTURE.format(name=backend.cluster_name))
+        inventory = self._inventories[-1]
+        if isinstance(inventory, blocking.InventoryClient):
+            stand_in = backend_of(inventory)
+            if not self._needs_stand_in(stand_in):
+                return stand_in
+        raise ConfigError(_WRONG_FIXTURE.format(name=backend.cluster_name))
+
+    def _needs_stand_in(self, backend: ThreadBackend[Any]) -> bool:
+        if backend.is_partitioned:
+            return False  # Each partition's client is refused when it opens.
+        if backend not in self._is_redirected:
+            is_borrowed = any(each.is_borrowed for each in backend.connections.values())
+            is_of_test = is_borrowed or backend._make() in self._test_clients
+            self._is_redirected[backend] = not is_of_test
+        return self._is_redirected[backend]
+
+
+def _is_in_memory(factory: object) -> bool:
+    """Return whether a transport or a discovery is that of a `MemoryNetwork`."""
+    if isinstance(factory, FaultyFactory):
+        factory = factory.inner
+    return isinstance(getattr(factory, "__self__", None), MemoryNetwork)
