@@ -6,8 +6,10 @@ them lose power, provided that the disks honor syncs.
 In these tests, a power failure discards every write that was not synced.
 """
 
+from functools import partial
+
 import pytest
-from machinery import SERVERS, SOON, through
+from machinery import ELECTING_SERVERS, SERVERS, SOON, through
 
 from distinv import InventoryStore, OutcomeUnknown, Unavailable
 
@@ -39,6 +41,33 @@ async def test_server_acknowledges_no_command_that_is_only_on_its_own_disk(shop)
     shop.cut_off(await shop.server_of(shop.till), shop.till)
 
     with pytest.raises((Unavailable, OutcomeUnknown)):
+        await shop.till.ship({"MUG": 1}, timeout=SOON)
+
+
+@through(*ELECTING_SERVERS)
+async def test_command_is_not_acknowledged_until_a_follower_has_synced_it(shop):
+    sell = partial(shop.till.ship, {"MUG": 1}, idempotency_key="order-1")
+    follower, other_follower = shop.servers_except(await shop.leader())
+
+    shop.stall_disks(follower, other_follower)  # Both still receive the command.
+    with pytest.raises(OutcomeUnknown):
+        await sell(timeout=SOON)
+
+    shop.resume_disks(follower)  # Two disks of three are a majority.
+    await sell()
+    assert await shop.till.available("MUG") == 4
+
+
+@through(*ELECTING_SERVERS)
+async def test_leader_does_not_count_towards_the_majority_until_it_has_synced(shop):
+    leader = await shop.leader()
+    follower, other_follower = shop.servers_except(leader)
+    shop.confine(shop.till, follower)  # A follower replies as soon as the leader commits.
+    await shop.till.ship({"PLATE": 1})
+
+    shop.stall_disks(leader, other_follower)
+
+    with pytest.raises(OutcomeUnknown):
         await shop.till.ship({"MUG": 1}, timeout=SOON)
 
 

@@ -5,7 +5,7 @@ which it sent them. By default, a read sees everything acknowledged before it st
 """
 
 import pytest
-from machinery import ASYNC_CLIENTS, CLUSTERS, SOON, through
+from machinery import ASYNC_CLIENTS, CLUSTERS, ELECTING_SERVERS, SOON, through
 
 from distinv import Unavailable
 
@@ -52,3 +52,36 @@ async def test_read_fails_rather_than_miss_an_acknowledged_command(shop):
     assert await shop.till.available("MUG", read="local") == 5
     with pytest.raises(Unavailable):
         await shop.till.available("MUG", read="local", min_seq=receipt.seq, timeout=SOON)
+
+
+@through(*ELECTING_SERVERS)
+async def test_follower_answers_no_read_until_it_has_every_acknowledged_command(shop):
+    other_till = await shop.open_till()
+    follower, _ = shop.servers_except(await shop.leader())
+    shop.confine(shop.till, follower)
+    assert await shop.till.available("MUG") == 5
+
+    shop.stall_disks(follower)  # The follower still hears the leader, but falls behind.
+    await other_till.ship({"MUG": 1})
+
+    assert await shop.till.available("MUG", read="local") == 5
+    with pytest.raises(Unavailable):
+        await shop.till.available("MUG", timeout=SOON)
+
+    shop.resume_disks(follower)
+    assert await shop.till.available("MUG") == 4
+
+
+@through(*ELECTING_SERVERS)
+async def test_follower_that_is_cut_off_from_the_leader_answers_no_read(shop):
+    other_till = await shop.open_till()
+    follower, _ = shop.servers_except(await shop.leader())
+    shop.confine(shop.till, follower)
+    assert await shop.till.available("MUG") == 5
+
+    shop.cut_off(follower, shop.till)
+    await other_till.ship({"MUG": 1})
+
+    assert await shop.till.available("MUG", read="local") == 5
+    with pytest.raises(Unavailable):  # The follower suspects the leader long before this timeout.
+        await shop.till.available("MUG", timeout=10 * SOON)

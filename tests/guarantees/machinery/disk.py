@@ -10,12 +10,15 @@ import os
 import shutil
 import sqlite3
 import stat
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, NamedTuple, TypeAlias
 
 import pytest
+
+from distinv.runtime.storage_thread import Committer
+from distinv.storage.api import Record
 
 Image: TypeAlias = "dict[str, bytes | Image]"
 """The files and folders in a directory, by name."""
@@ -114,6 +117,31 @@ class Disk:
             else:
                 image[name] = self._contents.get(entry.inode, b"")
         return image
+
+
+class StalledCommitter:
+    """Holds back a server's writes to its log, like a sync that does not return."""
+
+    is_blocking = False
+
+    def __init__(self, committer: Committer, done: Callable[[int], None]) -> None:
+        self._committer = committer
+        self._done = done
+        self._writes: list[tuple[int, Sequence[Record]]] = []
+
+    def submit(self, write_id: int, records: Sequence[Record]) -> bool:
+        self._writes.append((write_id, records))
+        return False
+
+    def resume(self) -> Committer:
+        """Complete the pending writes, and return the original committer."""
+        for write_id, records in self._writes:
+            if self._committer.submit(write_id, records):
+                self._done(write_id)
+        return self._committer
+
+    def close(self) -> None:
+        self._committer.close()
 
 
 def _read(descriptor: int, size: int) -> bytes:

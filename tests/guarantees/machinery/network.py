@@ -24,6 +24,8 @@ class Network:
         """The servers and clients that reach only each other."""
         self.unplugged: set[Address] = set()
         """The servers that reach nobody."""
+        self.cut_links: set[frozenset[Address]] = set()
+        """The pairs that cannot reach each other."""
         self.isolates_servers = False
         """Whether each server reaches only clients."""
         self.loses_replies = False
@@ -42,6 +44,8 @@ class Network:
 
     def carries(self, source: Address, target: Address) -> bool:
         if source in self.unplugged or target in self.unplugged:
+            return False
+        if frozenset((source, target)) in self.cut_links:
             return False
         if self.loses_replies and target not in self.servers:
             return False

@@ -36,7 +36,7 @@ from distinv.transport.memory import MemoryNetwork
 from distinv.transport.udp import open_udp
 from distinv.wire.keyring import make_credential
 from distinv.wire.versions import NEWEST_PROTOCOL
-from machinery.disk import Disk
+from machinery.disk import Disk, StalledCommitter
 from machinery.network import Network, PluginTransport
 from machinery.tills import BlockingTill, HttpTill
 from machinery.ways import WITH_THREADS
@@ -377,6 +377,12 @@ class ClusterShop(StockedShop):
             else:
                 self._network.cut_off |= self._addresses_of_tills[member]
 
+    def confine(self, till: Any, server: MemoryServer) -> None:
+        """Let a till reach only this server. The servers still reach each other."""
+        for other in self.servers_except(server):
+            for address in self._addresses_of_tills[till]:
+                self._network.cut_links.add(frozenset((address, other.address)))
+
     async def lose_quorum(self) -> None:
         """Separate each server from the others and from the shared log, until all have noticed."""
         self._network.isolates_servers = True
@@ -386,6 +392,7 @@ class ClusterShop(StockedShop):
         self._network.isolates_servers = False
         self._network.loses_replies = False
         self._network.cut_off.clear()
+        self._network.cut_links.clear()
 
     @contextmanager
     def repairing_network_after(self, seconds: float) -> Iterator[anyio.Event]:
@@ -405,6 +412,17 @@ class ClusterShop(StockedShop):
         finally:
             waiting.cancel()
             self.repair_network()
+
+    def stall_disks(self, *servers: MemoryServer) -> None:
+        """Keep these servers from syncing their logs. They still send and receive messages."""
+        for server in servers:
+            running = server.cluster._driver
+            running._storage = StalledCommitter(running._storage, running._committed.put)
+
+    def resume_disks(self, *servers: MemoryServer) -> None:
+        for server in servers:
+            running = server.cluster._driver
+            running._storage = running._storage.resume()
 
     async def crash(self, *servers: MemoryServer) -> None:
         """Cut the power of these servers at once. They lose all writes that were not synced."""

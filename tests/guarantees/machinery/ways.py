@@ -17,6 +17,9 @@ ELECTING_CLUSTERS = tuple(way for way in CLUSTERS if way != "shared-log")
 SERVERS = ASYNC_CLIENTS
 """Each way in which a server can run, for a test whose outcome does not depend on the client."""
 
+ELECTING_SERVERS = tuple(way for way in SERVERS if way != "shared-log")
+"""Those of `SERVERS` that have a leader and followers."""
+
 EVERY_WAY = ("store", *CLUSTERS)
 
 PARTITIONED_CLIENTS = ("partitioned-asyncio", "partitioned-trio", "partitioned-blocking")
