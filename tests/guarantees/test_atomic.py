@@ -1,15 +1,12 @@
 """Atomic.
 
-A command changes all of its lines or none. Stock never goes negative, and reservations never exceed
-it.
+A command changes all of its lines or none.
 """
 
-from contextlib import suppress
-
 import pytest
-from machinery import on_one_server
+from machinery import ASYNC_CLIENTS, on_one_server, through
 
-from distinv import InsufficientStock, Refused, UnknownItem
+from distinv import InsufficientStock, UnknownItem, calls
 
 pytestmark = [pytest.mark.anyio, on_one_server]
 
@@ -31,19 +28,14 @@ async def test_command_changes_all_of_its_lines_or_none(shop):
     assert await till.available("PLATE") == 0
 
 
-async def test_stock_never_goes_negative_and_reservations_never_exceed_it(shop):
-    till = shop.till
+@through("store", *ASYNC_CLIENTS)
+async def test_rejected_operation_undoes_the_earlier_operations_of_its_command(shop):
+    exchange = [calls.receive({"MUG": 1}), calls.ship({"PLATE": 2})]
 
-    with pytest.raises(Refused):
-        await till.adjust({"MUG": -6}, reason="broken")
-    await till.reserve({"MUG": 4})
     with pytest.raises(InsufficientStock):
-        await till.reserve({"MUG": 2})
-    with suppress(Refused):
-        await till.adjust({"MUG": -2}, reason="broken")
+        await shop.till.execute(exchange)
 
-    level = await till.level("MUG")
-    assert 0 <= level.reserved <= level.on_hand
+    assert await shop.till.available("MUG") == 5
 
 
 async def test_iter_ledger_returns_every_line_of_a_command_that_spans_pages(shop, monkeypatch):

@@ -2,7 +2,7 @@
 
 A call returns a receipt, or raises `Refused` (too little stock, an unknown item, an invalid
 argument or a missing right), `Unavailable` (not applied, so retry) or `OutcomeUnknown` (retry with
-the same key).
+the same key). A command or a read gives up after its timeout; `test_timeouts.py` has the details.
 """
 
 from functools import partial
@@ -51,6 +51,18 @@ async def test_unavailable_command_is_never_applied(shop):
     await shop.leader()
     await shop.till.ship({"PLATE": 1})  # An earlier command of this till would come first.
     assert await shop.till.available("MUG") == 5
+
+
+@through(*ASYNC_CLIENTS)
+@on_one_server
+async def test_command_and_read_give_up_after_their_timeout(shop):
+    shop.lose_replies()
+
+    with shop.repairing_network_after(10 * SOON):  # A call that waited this long would succeed.
+        with pytest.raises(Unavailable):
+            await shop.till.available("MUG", timeout=SOON)
+        with pytest.raises(OutcomeUnknown):
+            await shop.till.ship({"MUG": 1}, timeout=SOON)
 
 
 @through(*CLUSTERS)

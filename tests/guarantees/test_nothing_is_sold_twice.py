@@ -1,11 +1,14 @@
-"""Nothing is sold twice.
+"""No overselling.
 
 Any number of tills, web shops and scanners update the stock at once. `purchase`, `reserve` and
-`ship` check the stock atomically.
+`ship` check the stock atomically, and stock never goes negative. A sale that has already happened
+is booked anyway: the missing units become a shortfall.
 """
 
+from contextlib import suppress
+
 import pytest
-from machinery import CLUSTERS, SOON, on_one_server, through
+from machinery import ASYNC_CLIENTS, CLUSTERS, SOON, on_one_server, through
 
 from distinv import InsufficientStock, OutcomeUnknown, Refused, Unavailable
 
@@ -44,6 +47,31 @@ async def test_reserved_unit_goes_only_to_its_reservation_and_only_once(shop):
         await shop.till.fulfill(reservation.id)
 
     assert await shop.till.available("PLATE") == 1
+
+
+@on_one_server
+async def test_stock_never_goes_negative_and_reservations_never_exceed_it(shop):
+    till = shop.till
+
+    with pytest.raises(Refused):
+        await till.adjust({"MUG": -6}, reason="broken")
+    await till.reserve({"MUG": 4})
+    with pytest.raises(InsufficientStock):
+        await till.reserve({"MUG": 2})
+    with suppress(Refused):
+        await till.adjust({"MUG": -2}, reason="broken")
+
+    level = await till.level("MUG")
+    assert 0 <= level.reserved <= level.on_hand
+
+
+@through("store", *ASYNC_CLIENTS)
+@on_one_server
+async def test_sale_that_has_happened_is_booked_and_its_missing_units_become_a_shortfall(shop):
+    await shop.till.ship({"MUG": 7}, happened=True)
+
+    level = await shop.till.level("MUG")
+    assert (level.on_hand, level.shortfall) == (0, 2)
 
 
 @through(*CLUSTERS)
