@@ -191,6 +191,14 @@ def test_candidate_ignores_an_entry_that_cannot_be_in_the_promised_log(entry: En
     assert server.campaigns
 
 
+@pytest.mark.parametrize("held", [False, True])
+def test_candidate_ignores_a_pull_reply_before_it_pulls(held: bool) -> None:
+    server = preparing()
+    server.turn(Received(B, PullReply(BALLOT, OWN[-1].position, tuple(BEST[3:]), held, 0, 0)))
+    assert server.node.log.last == OWN[-1].position
+    assert server.campaigns
+
+
 def test_pull_goes_back_after_a_conflict_even_at_the_sources_first_position() -> None:
     server = pulling()
     answer_pull(server, matches=3, base=3)

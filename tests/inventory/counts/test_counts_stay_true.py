@@ -330,6 +330,15 @@ def test_stocktake_that_changed_after_its_review_is_not_applied(store: CheckedSt
     assert store.get_count(seen).state == "applied"
 
 
+def test_apply_count_is_rejected_unless_if_version_is_the_current_version(store: CheckedStore):
+    store.put_item("A")
+    seen = store.get_count(recorded(store, A=8))
+    store.record_count(seen, {"A": 80})
+    with pytest.raises(StaleVersion, match="Review it again"):
+        store.apply_count(seen, if_version=seen.version)
+    assert store.level("A").on_hand == 0
+
+
 def test_sales_do_not_outdate_the_review_of_a_stocktake(store: CheckedStore):
     store.put_item("A")
     store.receive({"A": 10})

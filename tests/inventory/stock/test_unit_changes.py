@@ -89,6 +89,24 @@ def test_new_unit_is_rejected_while_there_is_a_reorder_point(mill: CheckedStore)
     assert mill.list_low_stock().items == (LowStock("FLOUR", 0, 20_000),)
 
 
+def test_rejected_command_restores_the_scale_and_every_other_field_of_an_item(
+    mill: CheckedStore,
+) -> None:
+    before = mill.get_item("FLOUR")
+    change = calls.put_item(
+        "FLOUR",
+        name="Rye flour",
+        unit="lb",
+        scale=3,
+        attributes={"grain": "rye"},
+        discontinued=True,
+        barcodes=["4006381333931"],
+    )
+    with pytest.raises(UnknownItem):
+        mill.execute([change, calls.receive({"nothing": 1})])
+    assert mill.get_item("FLOUR") == before
+
+
 @pytest.mark.slow
 def test_rejected_command_rolls_back_its_scale_change(mill: CheckedStore) -> None:
     mill.set_thresholds("FLOUR", reorder_point=20)
