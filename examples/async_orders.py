@@ -14,7 +14,7 @@ import anyio
 
 from distinv import DistinvError, InventoryClient, OutcomeUnknown, Rejected, Unavailable
 
-CLUSTER = os.environ.get("DISTINV_CLUSTER", "shop")
+CLUSTER = os.environ.get("EXAMPLE_CLUSTER", "sandbox")
 
 
 async def sell(inventory: InventoryClient, order: str, lines: dict[str, int]) -> None:

@@ -14,7 +14,7 @@ import time
 from distinv import DistinvError, OutcomeUnknown, Receipt, Unavailable
 from distinv.sync import InventoryClient
 
-CLUSTER = os.environ.get("DISTINV_CLUSTER", "shop")
+CLUSTER = os.environ.get("EXAMPLE_CLUSTER", "sandbox")
 
 
 def sell(inventory: InventoryClient, order: str, lines: dict[str, int]) -> Receipt:

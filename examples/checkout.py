@@ -14,7 +14,7 @@ import sys
 from distinv import DistinvError, Reservation
 from distinv.sync import InventoryClient
 
-CLUSTER = os.environ.get("DISTINV_CLUSTER", "shop")
+CLUSTER = os.environ.get("EXAMPLE_CLUSTER", "sandbox")
 BASKET = {"LAMP": 2, "BULB": 6}
 
 

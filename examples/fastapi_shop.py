@@ -5,6 +5,7 @@
 An order on account is a single command. To take a payment, follow django_shop/checkout.py.
 """
 
+import os
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 
@@ -14,12 +15,14 @@ from fastapi.responses import JSONResponse
 from distinv import DistinvError, InventoryClient, Level, LiveStock, Unavailable
 from distinv.http_errors import problem_of
 
+CLUSTER = os.environ.get("EXAMPLE_CLUSTER", "sandbox")
+
 
 def create_app(inventory: InventoryClient | None = None) -> FastAPI:
     @asynccontextmanager
     async def lifespan(app: FastAPI) -> AsyncIterator[None]:
         # A closed client cannot be reopened, so each start creates its own.
-        async with inventory or InventoryClient("shop") as client, LiveStock(client) as stock:
+        async with inventory or InventoryClient(CLUSTER) as client, LiveStock(client) as stock:
             app.state.inventory = client
             app.state.stock = stock
             with suppress(Unavailable):  # Start even during an outage.

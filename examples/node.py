@@ -1,8 +1,8 @@
 """One server of a cluster. Start three, each in its own terminal, and stop them with Ctrl-C.
 
-    python node.py node-1
-    python node.py node-2
-    python node.py node-3
+    python node.py sandbox-1
+    python node.py sandbox-2
+    python node.py sandbox-3
 
 The servers find each other without configuration. To use several machines, create a key with
 `distinv keygen` and set DISTINV_KEY to its path. Add `--election ring` to swap the election.
@@ -19,7 +19,7 @@ import anyio
 
 from distinv import Cluster, DistinvError
 
-CLUSTER = os.environ.get("DISTINV_CLUSTER", "shop")
+CLUSTER = os.environ.get("EXAMPLE_CLUSTER", "sandbox")
 
 
 async def stop_on_signal(cluster: Cluster) -> None:

@@ -67,7 +67,7 @@ if __name__ == "__main__":
     name = sys.argv[1] if sys.argv[1:] else "till-1"
     path = f"{name}-catalog.db"
     with (
-        InventoryClient(os.environ.get("DISTINV_CLUSTER", "shop")) as inventory,
+        InventoryClient(os.environ.get("EXAMPLE_CLUSTER", "sandbox")) as inventory,
         Till(inventory, name, journal=f"{name}.db") as till,
         closing(sqlite3.connect(path)) as catalog,
     ):

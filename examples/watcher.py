@@ -13,7 +13,7 @@ from pathlib import Path
 from distinv import Change, DistinvError, WatchCompacted
 from distinv.sync import InventoryClient
 
-CLUSTER = os.environ.get("DISTINV_CLUSTER", "shop")
+CLUSTER = os.environ.get("EXAMPLE_CLUSTER", "sandbox")
 POSITION = Path("watcher.token")
 
 

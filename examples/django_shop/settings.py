@@ -9,7 +9,7 @@ import django
 DATA_DIR = Path(os.environ.get("SHOP_DATA", "."))
 PAYMENTS_FILE = DATA_DIR / "payments.sqlite3"
 
-DISTINV_CLUSTER = os.environ.get("DISTINV_CLUSTER", "shop")
+DISTINV_CLUSTER = os.environ.get("EXAMPLE_CLUSTER", "sandbox")
 DISTINV_SERVERS = os.environ.get("SHOP_SERVERS", "").split() or None
 # Set this to the time from which your shop has booked all its shipments with `Checkout`.
 CHECKOUT_SINCE = datetime(2025, 1, 1, tzinfo=UTC)

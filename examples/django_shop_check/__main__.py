@@ -42,7 +42,7 @@ class Shop:
         self._environment = os.environ | {
             "PYTHONPATH": os.pathsep.join(paths),
             "DJANGO_SETTINGS_MODULE": "django_shop.settings",
-            "DISTINV_CLUSTER": servers.cluster,
+            "EXAMPLE_CLUSTER": servers.cluster,
             "SHOP_SERVERS": " ".join(server.place.bind for server in servers.servers),
             "SHOP_DATA": str(self._directory),
             "SHOP_POSTGRESQL": "",

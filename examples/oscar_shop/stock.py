@@ -7,7 +7,7 @@ from oscar.apps.partner.availability import StockRequired
 from distinv import InsufficientStock, Line, OrderStatus
 from distinv.sync import Checkout, InventoryClient
 
-checkout = Checkout(InventoryClient("shop"), "oscar", since=settings.CHECKOUT_SINCE)
+checkout = Checkout(InventoryClient("sandbox"), "oscar", since=settings.CHECKOUT_SINCE)
 
 
 def stocked(lines):

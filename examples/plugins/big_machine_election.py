@@ -1,6 +1,6 @@
 """An election that prefers the big machine: any server whose name starts with "big".
 
-    Cluster("shop", data_dir="node-1", server_name="big-1", election=BigMachine)
+    Cluster("sandbox", data_dir="sandbox-1", server_name="big-1", election=BigMachine)
 
 If the nominee is down, the next voter gets its turn. Elections take place only while there is no
 leader, so use `distinv hand-over` to give the leadership back to a big machine that has returned.

@@ -1,6 +1,6 @@
 """An election that nominates the voter with the lowest id, then the next one if no leader emerges.
 
-    Cluster("shop", data_dir="node-1", election="lowest-id", plugins=[lowest_id_election])
+    Cluster("sandbox", data_dir="sandbox-1", election="lowest-id", plugins=[lowest_id_election])
 
 All servers make the same choice, so they exchange no messages. The methods read no clock and do no
 I/O: the server passes in the time in microseconds, and executes the actions that they return.

@@ -1,7 +1,7 @@
 """Discovery by multicast DNS (Bonjour, Avahi). It needs `pip install zeroconf`.
 
-    Cluster("shop", data_dir="node-1", expect=3, discovery="mdns", plugins=[mdns_discovery])
-    InventoryClient("shop", discovery="mdns", plugins=[mdns_discovery])
+    Cluster("sandbox", data_dir="sandbox-1", discovery="mdns", plugins=[mdns_discovery])
+    InventoryClient("sandbox", discovery="mdns", plugins=[mdns_discovery])
 
 Each server registers a service, and servers and clients browse for these services. distinv then
 sends its announcements to the addresses found, and ignores the servers of other clusters.

@@ -1,6 +1,6 @@
 """A multicast for slow networks, which compresses each message once and sends it to every peer.
 
-    Cluster("shop", data_dir="node-1", multicast="zlib", plugins=[zlib_multicast])
+    Cluster("sandbox", data_dir="sandbox-1", multicast="zlib", plugins=[zlib_multicast])
 
 A multicast must deliver each sender's messages in order and without gaps. `Unicast` uses reliable
 links, which guarantee that, so this plugin needs no sequence numbers and no timer.

@@ -2,8 +2,8 @@
 
 Start the servers with `server.py` or `distinv serve`, then run::
 
-    python examples/scenarios/order_desk.py shop MUG --receive 100 --reference PO-7
-    python examples/scenarios/order_desk.py shop MUG --sell 6 --reference order-1
+    python examples/scenarios/order_desk.py scenario MUG --receive 100 --reference PO-7
+    python examples/scenarios/order_desk.py scenario MUG --sell 6 --reference order-1
 
 The client discovers the servers automatically, but the application must decide how to handle
 errors. `settle` covers every case:

@@ -2,9 +2,9 @@
 
 Run each command in a separate terminal. The three servers discover each other automatically::
 
-    python examples/scenarios/server.py shop data/node-1
-    python examples/scenarios/server.py shop data/node-2
-    python examples/scenarios/server.py shop data/node-3
+    python examples/scenarios/server.py scenario scenario-1
+    python examples/scenarios/server.py scenario scenario-2
+    python examples/scenarios/server.py scenario scenario-3
 
 On Ctrl-C, a server transfers leadership if it is the leader, then stops. `order_desk.py` is a
 matching client.

@@ -2,7 +2,7 @@
 
     python examples/scenarios/two_clusters.py --json
 
-Six servers start in two isolated groups and form two clusters, both named "shop". Each group is
+Six servers start in two isolated groups and form two clusters, both named "twins". Each group is
 then given the other's addresses, as if their networks had been connected.
 
 In the first scenario, both clusters have recorded sales. They cannot be merged, so both log an
@@ -74,7 +74,7 @@ class Group:
         for number in range(1, SERVERS + 1):
             name = f"{self.name}-{number}"
             server = Cluster(
-                "shop",
+                "twins",
                 data_dir=directory / name,
                 server_name=name,
                 bind="127.0.0.1:0",
@@ -89,7 +89,7 @@ class Group:
             await server.ready()
 
     def client(self) -> InventoryClient:
-        return InventoryClient("shop", servers=self.book.addresses[:SERVERS], config=CONFIG)
+        return InventoryClient("twins", servers=self.book.addresses[:SERVERS], config=CONFIG)
 
     @property
     def cluster_ids(self) -> set[int]:

@@ -42,7 +42,7 @@ def test_quickstart_program_sells_an_order(
 ) -> None:
     """The programs must work without a key, because the reader has not created one yet."""
     monkeypatch.setattr("distinv.client.client.lan", lambda: servers.config)
-    program = block.text.replace('"shop"', repr(servers.cluster))
+    program = block.text.replace('"trial"', repr(servers.cluster))
     exec(compile(program, str(block), "exec"), {"__name__": "__main__"})
     assert any(part.isdecimal() for part in capsys.readouterr().out.split())
 

@@ -42,7 +42,7 @@ def copied(directory: Path, cluster: str, name: str, *arguments: str) -> Iterato
     with subprocess.Popen(
         [sys.executable, f"{name}.py", *arguments],
         cwd=directory / name,
-        env=dict(os.environ, DISTINV_CLUSTER=cluster, PYTHONPATH=str(ROOT)),
+        env=dict(os.environ, EXAMPLE_CLUSTER=cluster, PYTHONPATH=str(ROOT)),
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
