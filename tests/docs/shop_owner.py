@@ -1,0 +1,209 @@
+"""A reader who starts a real shop, and tries the manual's experiments beside it.
+
+test_own_shop.py runs this program in an empty directory. The pages' commands use fixed ports and
+cluster names, so the program needs a network namespace of its own.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import runpy
+import shlex
+import shutil
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+from documents import ROOT, sections
+from support.polling import eventually_blocking
+
+from distinv import PermissionDenied, Unavailable
+from distinv.sync import InventoryClient
+
+QUICK_START = ROOT / "docs/start/quickstart.md"
+OWN_SHOP = ("starting-a-shop", "growing-your-shop-to-three-servers")
+"""The sections that are meant to change the reader's shop."""
+INSTALLATION = ("quick-start", "installation", "adding-distinv-to-your-application")
+PAGES = (ROOT / "README.md", QUICK_START, ROOT / "examples/README.md")
+OWN_DIRECTORIES = ("shop", "backups", "node-1")
+"""A shop's directories. Earlier editions of the quick start put its data in `node-1`."""
+MEMBER_ROLES = ("leader", "follower", "learner")
+DEADLINE_S = 120
+
+_BLOCK = re.compile(r"^```(?P<language>\w+)\n(?P<text>.*?)^```$", re.MULTILINE | re.DOTALL)
+_ROW = re.compile(r"^\| \[`(\w+\.py)`\]\(\w+\.py\) \|(?: `([^`]*)`)?", re.MULTILINE)
+_SERVER = re.compile(r"distinv serve .*--data (\S+)|node\.py (\S+)")
+_EMBEDDED = re.compile(r'Cluster\("(\w+)", data_dir="([^"]+)".*cluster\.serve\(\)', re.DOTALL)
+
+
+def steps(section: str) -> Iterator[tuple[str, str]]:
+    """Yield a section's steps, each as "python" and a program, or as "sh" and some commands."""
+    for program, arguments in _ROW.findall(section):
+        yield "sh", f"python examples/{program} {arguments}"
+    for block in _BLOCK.finditer(section):
+        match block["language"]:
+            case "console":
+                yield "sh", "\n".join(re.findall(r"^\$ (.*)", block["text"], re.MULTILINE))
+            case "sh":
+                yield "sh", block["text"]
+            case "python" if "import " in block["text"]:  # The others are fragments.
+                yield "python", block["text"]
+
+
+class Terminals:
+    """Runs the pages' commands in the current directory."""
+
+    def __init__(self) -> None:
+        self.running: dict[str, subprocess.Popen[bytes]] = {}
+        self._joining: list[tuple[str, str]] = []
+
+    def start(self, command: str) -> None:
+        """Start a program that runs until it is stopped, unless it is running already."""
+        if command not in self.running or self.running[command].poll() is not None:
+            print("$", command, "&", flush=True)
+            self.running[command] = subprocess.Popen(shlex.split(command), stdin=subprocess.DEVNULL)
+
+    def stop(self) -> None:
+        for command, process in self.running.items():
+            assert process.poll() is None, f"`{command}` has ended"
+            process.kill()
+            process.wait()
+        self.running.clear()
+
+    def run(self, command: str, expected: str = "") -> None:
+        """Run a command that must succeed, unless the page shows its error in `expected`."""
+        print("$", command, flush=True)
+        done = subprocess.run(
+            command,
+            shell=True,
+            input="2*MUG\n\n",  # Only the till reads this.
+            stderr=subprocess.PIPE,
+            text=True,
+            timeout=DEADLINE_S,
+        )
+        shown = f"$ {command}\n{done.stderr}" in expected and done.stderr
+        assert done.returncode == 0 or shown, f"`{command}` failed: {done.stderr}"
+
+    def type(self, commands: str, section: str) -> None:
+        if commands.count("node.py") > 1:  # These servers replace the single one.
+            self.stop()
+        for command in commands.splitlines():
+            if found := _SERVER.search(command):
+                self._serve(command, found[1] or found[2])
+                continue
+            self._wait_for_servers()
+            if "distinv web" in command or "watcher.py" in command:
+                self.start(command)
+            elif command.startswith("export "):
+                os.environ.update(word.split("=", 1) for word in command.split()[1:])
+            else:
+                if command.startswith("rm "):
+                    self.stop()
+                self.run(command, section)
+        self._wait_for_servers()
+        if "kill " in commands:  # The page says to restart the killed server.
+            for command in list(self.running):
+                self.start(command)
+
+    def save_and_run(self, program: str) -> None:
+        Path("program.py").write_text(program, "utf-8")
+        if found := _EMBEDDED.search(program):
+            self.start("python program.py")
+            self._joining.append((found[1], found[2]))
+            self._wait_for_servers()
+        else:
+            self.run("python program.py")
+
+    def _serve(self, command: str, directory: str) -> None:
+        if named := re.search(r"--cluster (\S+)", command):
+            cluster = named[1]
+        else:
+            cluster = runpy.run_path("examples/node.py")["CLUSTER"]
+        # The page shows the command for the first of several machines.
+        others = [f"{cluster}-2", f"{cluster}-3"] if "--key" in command else []
+        for name in (directory, *others):
+            self.start(command.replace(directory, name))
+            self._joining.append((cluster, name))
+
+    def _wait_for_servers(self) -> None:
+        while self._joining:
+            wait_for_server(*self._joining.pop())
+
+
+def wait_for_server(cluster: str, name: str) -> None:
+    """Wait until a server is a member of the cluster, and the cluster has a leader."""
+    key = Path(f"{cluster}.key")
+
+    def has_joined() -> bool:
+        try:
+            with InventoryClient(cluster, key=key if key.exists() else None) as client:
+                roles = {server.name: server.role for server in client.cluster().servers}
+        except (Unavailable, PermissionDenied):  # At first, only the keyless shop may answer.
+            return False
+        return "leader" in roles.values() and roles.get(name) in MEMBER_ROLES
+
+    eventually_blocking(has_joined, DEADLINE_S)
+
+
+def install() -> None:
+    """Give the current directory the examples and the programs that the pages expect."""
+    shutil.copytree(ROOT / "examples", "examples", ignore=shutil.ignore_patterns("clients"))
+    programs = Path(".venv/bin").absolute()
+    programs.mkdir(parents=True)
+    for name, arguments in ("python", ""), ("distinv", "-m distinv"):
+        script = f'#!/bin/sh\nexec {shlex.quote(sys.executable)} {arguments} "$@"\n'
+        (programs / name).write_text(script, "utf-8")
+        (programs / name).chmod(0o755)
+    os.environ["PATH"] = f"{programs}{os.pathsep}{os.environ['PATH']}"
+
+
+def state_of(shop: InventoryClient) -> dict[str, object]:
+    """Return everything about the shop that an experiment must leave unchanged."""
+    servers = shop.cluster().servers
+    return {
+        "digest": shop.digest(),
+        "servers": sorted((server.name, server.votes, server.election) for server in servers),
+        "directories": [name for name in OWN_DIRECTORIES if Path(name, "keep").exists()],
+        "node-1": sorted(os.listdir("node-1")),
+    }
+
+
+def main() -> None:
+    install()
+    own, experiments = Terminals(), Terminals()
+    own.type(next(steps(sections(QUICK_START)["starting-a-shop"]))[1], "")
+    with InventoryClient("shop", timeout=DEADLINE_S) as shop:
+        shop.put_item("MUG")
+        shop.receive({"MUG": 5})
+        for name in OWN_DIRECTORIES:
+            Path(name).mkdir(exist_ok=True)
+            Path(name, "keep").touch()
+        before = state_of(shop)
+        # The guides for operators have their readers export this variable.
+        os.environ["DISTINV_CLUSTER"] = "shop"
+        for page in PAGES:
+            for anchor, section in sections(page).items():
+                if anchor in (*OWN_SHOP, *INSTALLATION):
+                    continue
+                for language, text in steps(section):
+                    if language == "python":
+                        experiments.save_and_run(text)
+                    else:
+                        experiments.type(text, section)
+                    after = state_of(shop)
+                    assert after == before, f"{text} changed the shop from {before} to {after}"
+            experiments.stop()
+        assert shop.ship({"MUG": 5}).seq == 3
+
+        ((_, growing),) = steps(sections(QUICK_START)["growing-your-shop-to-three-servers"])
+        own.type(growing, "")
+        eventually_blocking(
+            lambda: sum(server.votes for server in shop.cluster().servers) == 3, DEADLINE_S
+        )
+    own.stop()
+
+
+if __name__ == "__main__":
+    main()

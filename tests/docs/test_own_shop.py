@@ -1,0 +1,71 @@
+"""The manual's experiments and the examples leave the shop of "Starting a shop" alone."""
+
+from __future__ import annotations
+
+import os
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from documents import DOCS, ROOT, sections
+from shop_owner import OWN_SHOP, PAGES
+
+from distinv.testing.torture.faults.privileges import NotPermitted, run_command
+
+ISOLATED = ("unshare", "--map-root-user", "--net", "--pid", "--mount-proc", "--kill-child")
+"""Runs a program in a network of its own, and ends all of the program's children with it."""
+USES_THE_SHOP = re.compile(
+    r"""(?:--cluster[ =]|CLUSTER=|CLUSTER", "|(?:Cluster|Client)\(\s*"|\.py )shop\b(?!-)"""
+    r"""|(?:--data |data_dir="|rm -r.* )(?:shop|backups)\b|\bnode-1\b|:8080\b"""
+)
+"""The shop's name, its directories, and the port of its page."""
+
+
+@pytest.mark.slow
+@pytest.mark.extended
+def test_experiments_leave_the_running_shop_unchanged(tmp_path: Path) -> None:
+    try:
+        run_command(*ISOLATED, "ip", "link", "set", "lo", "up")
+    except NotPermitted as error:
+        pytest.skip(str(error))
+    variables = {name: value for name, value in os.environ.items() if "DISTINV_" not in name}
+    variables.pop("EXAMPLE_CLUSTER", None)
+    variables["XDG_CONFIG_HOME"] = str(tmp_path)
+    variables["PYTHONPATH"] = os.pathsep.join(map(str, (ROOT, ROOT / "tests", ROOT / "tools")))
+    program = sys.executable, str(Path(__file__).with_name("shop_owner.py"))
+    done = subprocess.run(
+        [*ISOLATED, "sh", "-c", 'ip link set lo up && "$@"', "sh", *program],
+        cwd=tmp_path,
+        env=variables,
+        stderr=subprocess.PIPE,
+        text=True,
+        timeout=600,
+    )
+    assert done.returncode == 0, done.stderr[-3_000:]
+
+
+def test_no_experiment_or_example_names_the_shop() -> None:
+    """This also covers the fragments and the examples that the test above does not run."""
+    texts = {
+        f"{page.relative_to(ROOT)}#{anchor}": section
+        for page in (*PAGES, DOCS / "start/tutorial.md")
+        for anchor, section in sections(page).items()
+        if anchor not in (*OWN_SHOP, "quick-start")
+    }
+    for path in (*ROOT.glob("examples/*.py"), *ROOT.glob("examples/*/*")):
+        if path.suffix in (".py", ".md", ".mjs") and path.parent.name != "deploy":
+            texts[str(path.relative_to(ROOT))] = path.read_text("utf-8")
+    assert {
+        name: found for name, text in texts.items() if (found := USES_THE_SHOP.findall(text))
+    } == {}
+
+
+def test_every_page_starts_the_shop_with_the_same_command() -> None:
+    pages = "../README.md", "start/quickstart.md", "use/page.md", "run/deployment.md"
+    for page in pages:
+        found = re.findall(
+            r"distinv serve [^`\n]*--backups [^`\n]*", (DOCS / page).read_text("utf-8")
+        )
+        assert found[0] == "distinv serve --cluster shop --data shop --web --backups backups", page
