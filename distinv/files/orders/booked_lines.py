@@ -16,40 +16,25 @@ from distinv.api import paging
 from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
 from distinv.api.history.entries import ledger_as_booked
+from distinv.files.booking.marks import day_in
 from distinv.files.checking.preview import Key
 from distinv.files.orders.ledger import BookedOrders
+from distinv.files.orders.sale_times import Goods, SaleLine, SalePool, sale_time
 
 _PAGE_PREFIX = "(?:[0-9a-f]{8}/)?"
 """Matches the prefix with which the live page books a file a second time, if there is one."""
 _SAMPLED_LEVELS = 5
 _SAMPLED_ENTRIES = 1_000
-"""Number of a level's latest entries in which an equal file is searched."""
+"""Number of a level's latest entries that are searched if no readable date limits the search."""
 _COMPARED_FILES = 10
 _SPARE_LINES = 20
 """Number of further lines that an equal file may have, such as titles and empty ones."""
 
 
-class Goods(NamedTuple):
-    level: Key
-    quantity: int
-    """The sold units. A return is negative."""
-
-
-class SaleLine(NamedTuple):
-    """A line without an order number, either in the file or in the ledger."""
-
-    reference: str
-    goods: Goods
-    time_us: int | None
-    day: str
-    """The date as its file writes it, or ""."""
-
-
 class _Entry(NamedTuple):
-    reference: str
     file: str
-    """The reference without its line number."""
-    goods: Goods
+    """The line's reference without its line number."""
+    line: SaleLine
 
 
 class BookedLines:
@@ -61,12 +46,16 @@ class BookedLines:
         start = re.escape(prefix) or _PAGE_PREFIX
         self._reference = re.compile(rf"(?P<file>{start}file [0-9a-f]+):[0-9]+")
 
-    async def since(self, times_us: Mapping[Key, int], wanted: set[Goods]) -> list[SaleLine]:
-        """Return the lines with the wanted goods that are no older than the time of their level."""
+    async def since(self, times_us: Mapping[Key, int | None], wanted: SalePool) -> list[SaleLine]:
+        """Return the lines that may equal a wanted one, back to the time of their level."""
 
         async def search(backend: Backend, level: Key) -> list[str]:
-            entries = await self._entries(backend, level, since_us=times_us[level])
-            return [entry.reference for entry in entries if entry.goods in wanted]
+            since_us = times_us[level]
+            if since_us is None:
+                entries = await self._entries(backend, level, limit=_SAMPLED_ENTRIES)
+            else:
+                entries = await self._entries(backend, level, since_us=since_us)
+            return [entry.line.reference for entry in entries if wanted.has(entry.line)]
 
         references: set[str] = set()
         for found in await self._backend.run_each(search, list(times_us)):
@@ -91,7 +80,7 @@ class BookedLines:
         for entries in await self._backend.run_each(search, levels):
             # A line that was undone and booked again has two equal entries.
             for entry in dict.fromkeys(entries):
-                by_file[entry.file][entry.goods] += 1
+                by_file[entry.file][entry.line.goods] += 1
         sample = Counter(each for each in goods.elements() if each.level in levels)
         return [file for file, found in by_file.items() if found == sample]
 
@@ -110,13 +99,16 @@ class BookedLines:
             if entries_read == limit or time_us_of(entry.at) < since_us:
                 break
             entries_read += 1
-            if entry.occurred_at is not None and time_us_of(entry.occurred_at) < since_us:
+            occurred_us = None if entry.occurred_at is None else time_us_of(entry.occurred_at)
+            if occurred_us is not None and occurred_us < since_us:
                 continue
             match = self._reference.fullmatch(entry.reference or "")
             if match is None or match["file"] == self._own_file:
                 continue
             if entry.kind in ("ship", "fulfill", "receive"):
-                found.append(_Entry(match[0], match["file"], Goods(level, -entry.delta)))
+                time = sale_time(day_in(entry.note or ""), occurred_us)
+                line = SaleLine(match[0], Goods(level, -entry.delta), time)
+                found.append(_Entry(match["file"], line))
         return found
 
     async def _load(self, references: set[str]) -> list[SaleLine]:
@@ -136,7 +128,7 @@ def lines_in(ledger: BookedOrders, references: Iterable[str]) -> list[SaleLine]:
         if not movements:
             continue
         movement = movements[-1]
+        time = sale_time(movement.day, movement.occurred_us)
         for level, delta in movement.deltas.items():
-            goods = Goods(level, -delta)
-            lines.append(SaleLine(reference, goods, movement.occurred_us, movement.day))
+            lines.append(SaleLine(reference, Goods(level, -delta), time))
     return lines

@@ -6,6 +6,7 @@ import re
 from collections import Counter
 from functools import lru_cache
 
+from distinv.files.timing.spellings import CELL_CHARS_MAX, is_time
 from distinv.files.words import words_for
 
 _TIME = re.compile(r"[ T,]*\d\d?:\d\d.*|[();]")
@@ -30,6 +31,20 @@ def day_of(date: object, statuses: dict[str, object]) -> str:
     return _day_with_statuses(day, str(list(statuses.values()))[:80])
 
 
+def with_clock(day: str, written: str) -> str:
+    """Put the whole written time into a `day`, for a sale that has no number to identify it."""
+    text = re.sub("[();]", "", written[:CELL_CHARS_MAX])
+    if not day or not text.isprintable() or not is_time(text):
+        return day
+    _, separator, statuses = day.partition("; ")
+    return f"{text}{separator}{statuses}"
+
+
+def date_in(day: str) -> str:
+    """Return a `day` without its time of day and its statuses."""
+    return _TIME.sub("", day.partition("; ")[0])
+
+
 @lru_cache(256)
 def _day_with_statuses(day: str, statuses: str) -> str:
     """Do the work of `day_of`. It is cached, because many orders have the same day."""
@@ -44,8 +59,8 @@ def may_be_same_order(day: str, other_day: str, *, is_fixed: bool) -> bool:
 
     `is_fixed` means that the file's dates do not change with the status.
     """
-    date, _, statuses = day.partition("; ")
-    other_date, _, other_statuses = other_day.partition("; ")
+    date, statuses = date_in(day), day.partition("; ")[2]
+    other_date, other_statuses = date_in(other_day), other_day.partition("; ")[2]
     if statuses != other_statuses and not is_fixed:  # The date may be that of the latest status.
         return True
     if _format_of(date) == _format_of(other_date):

@@ -24,6 +24,7 @@ from distinv.api.history.names import SALE_ENTRY_KINDS
 from distinv.files.booking.marks import looks_marked
 from distinv.files.booking.moved_stock import end_of_ledger, was_moved
 from distinv.files.booking.senders import Senders
+from distinv.files.orders.days import date_in
 from distinv.files.orders.order import FileOrder
 from distinv.files.reading.import_rows import ImportRow
 from distinv.files.timing.spellings import read_time
@@ -164,7 +165,7 @@ class InitialMove:
         """Return whether a row is dated after the move, or None if its date leaves that open."""
         if row.about.occurred_at_us is not None:
             return row.about.occurred_at_us > self.time_us
-        date, _, _ = row.day.partition("; ")
+        date = date_in(row.day)
         verdicts: set[bool] = set()
         for month_first in (False, True):
             if written := read_time(date, month_first=month_first):

@@ -5,30 +5,25 @@ Two customers can buy the same goods at the same time, so a match is only a doub
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
-from datetime import datetime, time
-from functools import lru_cache, partial
+from functools import partial
 from typing import NamedTuple
 
 from distinv._util.messages import Message
-from distinv._util.times import DAY_END
-from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
-from distinv.config import SECOND
 from distinv.files.checking.preview import Key
 from distinv.files.doubts import REPEATED_SALES
-from distinv.files.orders.booked_lines import BookedLines, Goods, SaleLine, lines_in
+from distinv.files.orders.booked_lines import BookedLines, lines_in
 from distinv.files.orders.ledger import BookedOrders
+from distinv.files.orders.sale_times import SaleLine, SalePool
 from distinv.files.questions import answer
 from distinv.files.timing.lines import DAY_US
-from distinv.files.timing.spellings import read_time
-from distinv.model import Question, datetime_of
+from distinv.model import Question
 
 SKIP_REPEATS = "skip-repeats"
 BOOK_REPEATS = "book-repeats"
 """The values of `changed_orders` that answer the doubt. No layout saves that option."""
-_MINUTE_US = 60 * SECOND
 _EARLY_US = 2 * DAY_US
 """A sale can be booked before its time, for example if that is the end of the day."""
 
@@ -38,12 +33,24 @@ class Overlap(NamedTuple):
     """The lines that this file has not booked, but another file has, by line number."""
     is_dated: bool
     was_left_out: bool
-    """Whether an earlier import of this file has booked all lines except the repeats."""
+    """Whether an earlier import of this file has booked all lines except the repeats.
+
+    That import has probably left them out, but it may also have rejected them.
+    """
 
     def doubt(self) -> Question:
         number, line = next(iter(self.repeats.items()))
         sku, _ = line.goods.level
-        if self.is_dated:
+        if self.was_left_out:
+            text = Message(
+                "an earlier import of this file has not booked some lines that match sales from "
+                "another file ({count} in all, such as {sku!r} in line {line}), so they are left "
+                "out again. If they are further sales, the stock is too high",
+                count=len(self.repeats),
+                sku=sku,
+                line=number,
+            )
+        elif self.is_dated:
             text = Message(
                 "some lines have the time, item and quantity of sales that another file has booked "
                 "({count} in all, such as {sku!r} in line {line}). If they are the same sales, "
@@ -80,7 +87,8 @@ async def find_overlap(
     since_us = await backend.run_blocking(partial(_search_times, lines.values()))
     matched: set[str] = set()
     if since_us:
-        booked = await others.since(since_us, set(goods))
+        wanted = await backend.run_blocking(partial(SalePool, lines.values()))
+        booked = await others.since(since_us, wanted)
         # The pending lines go first, because they are the ones that an earlier run has left out.
         in_turn = [*pending.values(), *own_lines]
         matched = await backend.run_blocking(partial(_match, in_turn, booked))
@@ -94,84 +102,28 @@ async def find_overlap(
     return Overlap(repeats, is_dated=bool(since_us), was_left_out=was_left_out)
 
 
-def _search_times(lines: Iterable[SaleLine]) -> dict[Key, int]:
-    """Return the earliest time at which a dated line of each level can have been booked."""
-    times_us: dict[Key, int] = {}
+def _search_times(lines: Iterable[SaleLine]) -> dict[Key, int | None]:
+    """Return the earliest time at which a dated line of each level can have been booked.
+
+    That is None if the level's lines have only unreadable dates.
+    """
+    times_us: dict[Key, int | None] = {}
     for line in lines:
-        time_us = line.time_us or _earliest_reading(line.day)
-        if time_us is not None:
-            level = line.goods.level
-            since_us = time_us - _EARLY_US
-            times_us[level] = min(since_us, times_us.get(level, since_us))
+        level = line.goods.level
+        if line.time.text:
+            times_us.setdefault(level, None)
+        for span in line.time.spans:
+            since_us = span.start_us - _EARLY_US
+            times_us[level] = min(since_us, times_us.get(level) or since_us)
     return times_us
-
-
-@lru_cache(256)
-def _earliest_reading(day: str) -> int | None:
-    """Return the start of a day that may begin with its month, or None if it is unreadable."""
-    text = day.partition("; ")[0]
-    times_us = []
-    for month_first in False, True:
-        written = read_time(text, month_first=month_first)
-        if written is not None:
-            times_us.append(time_us_of(datetime.combine(written.day, time.min).astimezone()))
-    return min(times_us, default=None)
-
-
-class _Pool:
-    """Booked lines, which can be found under several times, but taken only once."""
-
-    def __init__(self) -> None:
-        self._references: defaultdict[tuple[Goods, int | str], list[str]] = defaultdict(list)
-        self._taken: set[str] = set()
-
-    def add(self, line: SaleLine, when: int | str) -> None:
-        self._references[line.goods, when].append(line.reference)
-
-    def take(self, line: SaleLine, when: int | str) -> bool:
-        """Use up a booked line with the same goods, and return whether there was one."""
-        references = self._references.get((line.goods, when), [])
-        while references:
-            reference = references.pop()
-            if reference not in self._taken:
-                self._taken.add(reference)
-                return True
-        return False
 
 
 def _match(lines: Sequence[SaleLine], booked: Iterable[SaleLine]) -> set[str]:
     """Return the references of the lines that have a booked counterpart, each a different one."""
-    pool = _Pool()
-    for line in booked:
-        if line.time_us is not None:
-            pool.add(line, line.time_us)
-            # A spreadsheet drops the seconds when it saves a file again.
-            pool.add(line, line.time_us - line.time_us % _MINUTE_US)
-        if line.day:
-            pool.add(line, line.day)
-        if line.day and not _has_clock(line):
-            pool.add(line, _whole_day(line))
+    pool = SalePool(booked)
     matched = set()
-    for line in lines:
-        if line.time_us is not None and pool.take(line, line.time_us):
-            matched.add(line.reference)
-    # One of the imports may have ignored the dates, or have chosen the other end of the day.
-    for line in lines:
-        if line.reference in matched or not line.day:
-            continue
-        when = _whole_day(line) if _has_clock(line) else line.day
-        if pool.take(line, when):
-            matched.add(line.reference)
+    for is_exact in True, False:
+        for line in lines:
+            if line.reference not in matched and pool.take(line, is_exact=is_exact):
+                matched.add(line.reference)
     return matched
-
-
-def _whole_day(line: SaleLine) -> str:
-    """Return the key of the booked lines that may be from any time of this line's day."""
-    return f"*{line.day}"
-
-
-def _has_clock(line: SaleLine) -> bool:
-    """Return whether a line has a time of day, and not just a date."""
-    if line.time_us is None:
-        return False
-    return datetime_of(line.time_us).astimezone().time() not in (time.min, DAY_END)

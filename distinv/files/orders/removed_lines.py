@@ -6,9 +6,13 @@ from collections.abc import Iterable, Sequence
 from functools import cached_property
 from typing import TYPE_CHECKING
 
+from distinv._util.messages import Message
+from distinv.files.doubts import ALREADY_IN_STOCK
 from distinv.files.orders.verdicts import Status
+from distinv.files.questions import answer
 from distinv.files.reading.table import Table
 from distinv.files.words import flag_of, heading_of, scope_of
+from distinv.model import Question
 
 if TYPE_CHECKING:
     from distinv.files.suggesting.systems import RemovalRule
@@ -19,6 +23,7 @@ class RemovedLines:
 
     def __init__(self, table: Table) -> None:
         self._table = table
+        self._has_doubted = False
 
     def sign_among(self, statuses: Sequence[Status], of_order: Sequence[Status]) -> Status | None:
         """Return the status of a line that shows its removal, if any.
@@ -38,21 +43,30 @@ class RemovedLines:
                 return status
         return None
 
-    @cached_property
-    def exempt_lines(self) -> set[int]:
-        """The numbers of the lines that need no shipping.
+    def needs_shipping(self, line: int) -> bool:
+        """Return whether a line would have been shipped. If the file does not say, add a doubt."""
+        flag = self._shipping_flags.get(line)
+        if flag is None and not self._has_doubted:
+            self._has_doubted = True
+            text = Message(
+                "some lines are pending in fulfilled orders, and the file does not say whether "
+                "they need shipping (see line {line}). They are sold. If they were removed from "
+                "their orders, the stock is too low: count their items after the import",
+                line=line,
+            )
+            book = answer(Message("book these lines anyway"))
+            self._table.doubts.append(Question(ALREADY_IN_STOCK, "", text, (book,)))
+        return flag is True
 
-        Their column has no role, so the file is read again. Few files get this far.
-        """
+    @cached_property
+    def _shipping_flags(self) -> dict[int, bool | None]:
+        """Their column has no role, so the file is read again. Few files get this far."""
         assert self._rule is not None
         if self._rule.needs_shipping_column not in self._headings:
-            return set()
+            return {}
         position = self._headings.index(self._rule.needs_shipping_column)
-        lines = set()
-        for row in self._table.cell_rows():
-            if position < len(row.cells) and flag_of(row.cells[position]) is False:
-                lines.add(row.line)
-        return lines
+        rows = self._table.cell_rows()
+        return {row.line: flag_of(row.cells[position]) for row in rows if position < len(row.cells)}
 
     @cached_property
     def _headings(self) -> list[str]:

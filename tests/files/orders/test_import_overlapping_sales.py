@@ -80,7 +80,59 @@ def test_identical_file_is_skipped_after_its_repeats_were_left_out(shop):
     shop.load(DATED, sheet(shop, 9), **BY_DAY)
     shop.load(DATED, sheet(shop, 9, 9, 8), **BY_DAY, **SKIP)
     report = shop.load(DATED, sheet(shop, 9, 9, 8), **BY_DAY)
-    assert (counts(report), doubts(report)) == ((0, 2, 1), [])
+    assert counts(report) == (0, 2, 1)
+
+
+def test_rejected_line_that_matches_a_sale_is_not_left_out_in_silence(shop):
+    shop.load(DATED, sheet(shop, 9, goods="B,60"), **BY_DAY)
+    rows = sheet(shop, 9, goods="B,60") + " " + sheet(shop, 9)
+    shop.load(DATED, rows, on_error="skip", changed_orders="book-repeats", **BY_DAY)
+    shop.receive({"B": 20})
+    (doubt,) = doubts(shop.load(DATED, rows, **BY_DAY))
+    assert "left out again" in doubt.text
+    assert shop.load(DATED, rows, **doubt.answers[1].added_to(BY_DAY)).applied == 1
+
+
+@pytest.mark.parametrize(("heading", "gap"), [(DATED, "_"), ("Date,Time,Code,Qty", ",")])
+def test_unused_times_of_day_tell_repeated_sales_apart(shop, heading, gap):
+    day = sheet(shop, 9).partition(",")[0] + gap
+    options = {**ALL, **SKIP, "times": {"Date": "ignore"}}
+    shop.load(heading, f"{day}10:00:30,A,1", **options)
+    assert counts(shop.load(heading, f"{day}15:00:30,A,1", **options)) == (1, 0, 0)
+    assert counts(shop.load(heading, f"{day}3:00_PM,A,1", **options)) == (0, 0, 1)
+
+
+@pytest.mark.parametrize("first", ["%Y-%m-%d", "%m/%d/%Y"])
+@pytest.mark.parametrize("second", ["%d.%m.%y", "%m/%d/%y", "%d-%b-%Y"])
+def test_unused_dates_are_compared_in_any_format(shop, first, second):
+    today = datetime_of(shop.now.now_us).date()
+    days = [today - timedelta(days=days) for days in range(13, 0, -1)]
+    options = {**ALL, **SKIP, "times": {"Date": "ignore"}}
+    shop.load(DATED, " ".join(f"{day:{first}},A,1" for day in days[:-1]), **options)
+    report = shop.load(DATED, " ".join(f"{day:{second}},A,1" for day in days), **options)
+    assert counts(report) == (1, 0, 12)
+
+
+@pytest.mark.parametrize("days", [("28_Dec", "29_Dec"), ("46384", "46385")])
+def test_unreadable_dates_are_compared_as_written(shop, days):
+    options = {**ALL, **SKIP, "columns": {"Date": "date"}}
+    shop.load(DATED, f"{days[0]},A,2", **options)
+    assert counts(shop.load(DATED, f"{days[0]},A,2 {days[1]},A,2", **options)) == (1, 0, 1)
+
+
+def test_line_without_a_date_is_compared_by_the_date_above_it(shop):
+    rows = sheet(shop, 9) + " ,B,3"
+    shop.load(DATED, rows, **BY_DAY)
+    shop.load(DATED, f"{rows} {sheet(shop, 8)} ,B,3", **BY_DAY, **SKIP)
+    assert shop.sold() == [2, 6, 0]
+
+
+def test_line_with_only_a_refund_is_compared_too(shop):
+    columns = {"Back": "returned_quantity"}
+    options = {**ALL, **SKIP, "columns": columns, "unmatched_returns": "receive"}
+    shop.load(f"{UNDATED},Back", "A,5,0 B,0,2", **options)
+    shop.load(f"{UNDATED},Back", "B,0,2 A,5,0", **options)
+    assert shop.sold() == [5, -2, 0]
 
 
 @pytest.mark.parametrize(("options", "sold"), [(SKIP, [2, 100, 0]), ({}, [3, 100, 0])])

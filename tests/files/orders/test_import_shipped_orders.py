@@ -106,6 +106,23 @@ def test_removed_line_adds_nothing_to_a_count(
     assert shop.sold() == [0, 3, 0]
 
 
+@pytest.mark.parametrize("options", [{}, RESTOCK])
+def test_removed_line_adds_nothing_to_a_later_stock_list(shop, options):
+    shop.load(SHOPIFY, WAITING)
+    shop.wait(3_600)
+    shop.set_on_hand("A", 100, force=True)
+    report = shop.load(SHOPIFY, WITHOUT_A, **options)
+    assert any("a stock list has followed" in note for note in report.notes)
+    assert shop.sold() == [0, 3, 0]
+
+
+@pytest.mark.parametrize("cell", ["", "ONWAAR"])
+def test_pending_line_is_sold_and_doubted_if_its_need_for_shipping_is_unclear(shop, cell):
+    (doubt,) = shop.load(SHOPIFY, WITHOUT_A.replace("A,true", f"A,{cell}")).doubts
+    assert "whether they need shipping" in doubt.text
+    assert shop.sold() == [2, 3, 0]
+
+
 # --- cancellations after shipping -------------------------------------------------------------
 
 

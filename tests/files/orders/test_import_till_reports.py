@@ -94,3 +94,13 @@ def test_main_is_offered_only_for_the_one_store_of_a_shop_without_branches(
     if is_offered:
         shop.import_file(path, kind="orders", **offered[0].options)
     assert shop.available("MUG") == (38 if is_offered else 40)
+
+
+def test_ignored_column_that_names_a_new_branch_gets_a_note(shop, tmp_path):
+    path = tmp_path / "sales.csv"
+    path.write_text("Order,SKU,Qty,Location\nT1,MUG,2,Corner Shop\n")
+    layout = shop.import_file(path, kind="orders", columns={"Location": ""}).layout
+    shop.put_location("harbour")
+    path.write_text("Order,SKU,Qty,Location\nT2,MUG,2,Corner Shop\nT3,MUG,1,Harbour\n")
+    notes = shop.import_file(path, kind="orders", layout=layout, dry_run=True).notes
+    assert any("names the location 'harbour'" in note for note in notes)
