@@ -20,6 +20,7 @@ from distinv._util.entropy import random_id
 from distinv._util.eventloop import close_shielded
 from distinv._util.exception_reports import report_if_unexpected
 from distinv._util.hosts import format_address
+from distinv._util.version import __version__
 from distinv.config import SECOND
 from distinv.discovery.api import Discovery, DiscoveryContext
 from distinv.discovery.combined import CombinedDiscovery
@@ -173,7 +174,8 @@ async def open_server(plan: Plan, stack: AsyncExitStack) -> RuntimeContext:
     if node is not None:
         await _check_identity(context, node, boot)
     address, name = format_address(context.transport.address), plan.settings.cluster_name
-    plan.observer_group.log(f"listening on {address} as a server of cluster {name!r}")
+    release = f"distinv {__version__}"
+    plan.observer_group.log(f"listening on {address} as a server of cluster {name!r} ({release})")
     settings = _log_settings(plan, binding, context.transport)
     context.backend = None if settings is None else shared_log_backend(settings)
     context.start_engine(boot)

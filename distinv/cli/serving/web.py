@@ -15,6 +15,7 @@ from importlib.util import find_spec
 from typing import TYPE_CHECKING, Any
 
 from distinv._util.hosts import format_address
+from distinv._util.version import __version__
 from distinv.cli.connection import with_client
 from distinv.cli.help import describe_default
 from distinv.cli.monitoring import add_monitoring, exported_traces, set_up_log
@@ -222,7 +223,7 @@ async def _serve(
         server = http_server(_continuing_traces(app) if options.traces else app, signal.SIGTERM)
         is_open = not access["needs_credential"]
         who = "for programs on this machine" if is_open else "for clients with a credential"
-        say(f"http://{where} serves the cluster {options.cluster!r} {who}")
+        say(f"http://{where} serves the cluster {options.cluster!r} {who} (distinv {__version__})")
         gc.freeze()
         gc.set_threshold(_YOUNG_OBJECTS)
         await server.serve(sockets=[listening])

@@ -15,6 +15,7 @@ from typing import Any
 
 import pytest
 
+from distinv import __version__
 from distinv.testing.ports import free_port
 
 pytestmark = pytest.mark.slow
@@ -79,7 +80,7 @@ def test_serve_shuts_down_cleanly_on_a_signal(
     lines = log.splitlines()
     assert all(LOG_LINE.fullmatch(line) for line in lines), log
     assert "listening on 127.0.0.1:" in lines[0]
-    assert "as a server of cluster 'shop'" in lines[0]
+    assert f"as a server of cluster 'shop' (distinv {__version__})" in lines[0]
     assert lines[-1].endswith("node: stopping")
 
 
