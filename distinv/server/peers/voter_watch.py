@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from distinv._util.majority import Attendance
+from distinv._util.server_labels import server_labels
 from distinv._util.throttle import Throttle
 from distinv.config import SECOND
 from distinv.server.context import Context
@@ -48,7 +49,7 @@ class VoterWatch:
         missing = tuple([voter.node for voter in voters if _is_missing(voter)])
         if not self._reminders.allows((self._node.leader_ballot, missing), now):
             return
-        attendance = _attendance(voters)
+        attendance = _attendance(voters, self._labels())
         text = attendance.explain_no_leader(leaderless_us // SECOND)
         if attendance.lacks_majority:
             # This server may be the one that is cut off, so it must not advise a recovery.
@@ -66,22 +67,28 @@ class VoterWatch:
             changed_at = earlier.get(voter.node, now)
             if now - changed_at < self._delay_us:
                 self._changed_at[voter.node] = changed_at
-            elif was_missing:
+                continue
+            labels = self._labels()
+            attendance = _attendance(voters, labels)
+            if was_missing:
                 self._reported.remove(voter.node)
-                self._log(f"voter {voter.name} is back: {_attendance(voters).describe()}")
+                self._log(f"voter {labels[voter.node]} is back: {attendance.describe()}")
             else:
                 self._reported.add(voter.node)
-                self._log(_describe_loss(voter.name, _attendance(voters)), "warning")
+                self._log(_describe_loss(labels[voter.node], attendance), "warning")
+
+    def _labels(self) -> dict[int, str]:
+        return server_labels(self._server_list.servers())
 
 
 def _is_missing(voter: ServerInfo) -> bool:
     return voter.role == "unreachable"
 
 
-def _attendance(voters: list[ServerInfo]) -> Attendance:
+def _attendance(voters: list[ServerInfo], labels: dict[int, str]) -> Attendance:
     return Attendance(
-        available=sorted(voter.name for voter in voters if not _is_missing(voter)),
-        missing=sorted(voter.name for voter in voters if _is_missing(voter)),
+        available=sorted(labels[voter.node] for voter in voters if not _is_missing(voter)),
+        missing=sorted(labels[voter.node] for voter in voters if _is_missing(voter)),
     )
 
 

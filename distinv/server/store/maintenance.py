@@ -11,6 +11,7 @@ from collections.abc import Callable, Collection
 from functools import partial
 
 from distinv._util.field_types import TEXT_CHARS_MAX
+from distinv._util.server_labels import server_labels
 from distinv._util.throttle import Throttle
 from distinv.core.events import StoreDurable
 from distinv.entry import NodeId, Position, SnapshotHead
@@ -250,7 +251,7 @@ class Maintenance:
             if part.head is not None:
                 self._failures.pop(source, None)  # The source has a snapshot after all.
             return
-        names = {server.node: server.name for server in self._servers()}
+        names = server_labels(self._servers())
         failure = f"{names.get(source) or self._node.name_of(source)} {problem}"
         if self._log_throttle.allows(str(source), now):
             self._log(failure, "error")
