@@ -129,6 +129,7 @@ def tick_of(engine: Engine, inbox: int, counters: dict[str, int]) -> Tick:
         has_backlog=engine.applier.check_backlog(),
         namesakes=engine.peers.announcer.server_list.namesakes(),
         copies=engine.copies.report(),
+        expiring_credentials=engine.client_handler.permissions.expiring_credentials(),
     )
 
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Iterable, Mapping, Sequence
 
-from attrs import frozen
+from attrs import field, frozen
 
 from distinv._util.deprecation import deprecated_aliases, renamed_members
 from distinv._util.exception_reports import report_exception
@@ -117,6 +117,10 @@ class Tick:
     """Number of levels that have a shortfall."""
     copies: tuple[CopyInfo, ...] = ()
     """The servers with `--never-vote`, and how far they are behind."""
+    expiring_credentials: Mapping[str, int] = field(factory=dict)
+    """Microseconds until expiry, by name, of the credentials that were used here in the last day
+    and have at most 14 days left. The value is negative after expiry.
+    """
 
 
 @frozen

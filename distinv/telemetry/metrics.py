@@ -283,6 +283,18 @@ def _gauges(tick: Tick) -> Iterator[Metric]:
         queues.add_metric([queue], length)
     yield queues
     yield _copy_ages(tick)
+    yield _expiring_credentials(tick)
+
+
+def _expiring_credentials(tick: Tick) -> Metric:
+    remaining = GaugeMetricFamily(
+        "distinv_credential_remaining_seconds",
+        "Time until a credential in use expires, if it is at most 14 days. Negative after expiry.",
+        labels=["credential"],
+    )
+    for name, remaining_us in tick.expiring_credentials.items():
+        remaining.add_metric([name], remaining_us / _SECOND_US)
+    return remaining
 
 
 def _copy_ages(tick: Tick) -> Metric:

@@ -98,6 +98,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The copy {{ $labels.copy }} of {{ $labels.job }} has stopped or is falling behind. Run distinv status."
+      - alert: DistinvCredentialExpires
+        expr: min by (job, credential) (distinv_credential_remaining_seconds) < 14 * 86400
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The credential {{ $labels.credential }} of {{ $labels.job }} has expired, or expires within 14 days. Renew it with distinv credential."
       - alert: DistinvSlowDisk
         expr: histogram_quantile(0.99, rate(distinv_disk_sync_duration_seconds_bucket[5m])) > 0.1
         for: 10m

@@ -12,6 +12,7 @@ from datetime import UTC, datetime
 
 from distinv.credentials import Claims, decode_claims
 from distinv.entry import NodeId
+from distinv.server.clients.expiring import NOTICE_US, ExpiringCredentials
 from distinv.server.context import Context
 from distinv.wire.batch import opened_at
 from distinv.wire.messages import Request
@@ -45,6 +46,7 @@ def _check_expiry(claims: Claims, now_us: int) -> str:
 class Permissions:
     def __init__(self, context: Context) -> None:
         self._context = context
+        self._expiring = ExpiringCredentials()
         self.holders: dict[NodeId, Claims] = {}
         """The claims of each connected client that uses a credential, by client id. A client cannot
         take over another client's id.
@@ -78,9 +80,33 @@ class Permissions:
         """Return an error message if the name is revoked or the credential has expired, else ""."""
         if name in self._context.machine.revoked or name in self.revoking:
             return f"{name} was revoked; create a new credential with a different name"
-        if claims is None or not claims.expires_s:
+        if claims is None:
             return ""
-        return _check_expiry(claims, self._context.node.time_us)
+        if claims.expires_s:
+            now_us = self._context.node.time_us
+            if claims.expires_s * SECOND_US - now_us <= NOTICE_US:
+                return self._check_expiring(claims, now_us)
+        self._expiring.forget(name)  # The holder may have renewed its credential.
+        return ""
+
+    def _check_expiring(self, claims: Claims, now_us: int) -> str:
+        """Like `_check_expiry`, but also warn the operator, who may never see the client's log."""
+        expires_us = claims.expires_s * SECOND_US
+        denied = _check_expiry(claims, now_us)
+        is_warning_due = self._expiring.record_use(claims.name, expires_us, now_us)
+        if is_warning_due:
+            notice = (
+                f"the credential of {claims.name} expires on {_format_time(expires_us)}; create a "
+                "new one with `distinv credential`"
+            )
+            self._context.log(denied or notice, "warning")
+        return denied
+
+    def expiring_credentials(self) -> dict[str, int]:
+        """Return the microseconds left for each credential in use that needs to be renewed."""
+        remaining = self._expiring.remaining_us(self._context.node.time_us)
+        revoked = self._context.machine.revoked
+        return {name: left_us for name, left_us in remaining.items() if name not in revoked}
 
     def check_backup(self, claims: Claims) -> str:
         """Return an error message if the credential may not download a backup, else ""."""
