@@ -9,6 +9,7 @@ from datetime import UTC, datetime, timedelta
 from typing import NamedTuple
 
 import pytest
+from jinja2 import Environment
 from support.web.asgi_shop import running_page
 from support.web.tab import Tab
 
@@ -401,3 +402,25 @@ async def test_preview_imports_a_dated_file_once(client, tab, monkeypatch, line)
     await count_mugs(client)
     assert QUESTION in await preview(tab, HEADINGS + line)
     assert len(runs) == 1
+
+
+async def test_preview_reads_the_times_of_few_answers_to_choose_a_title(client, tab, monkeypatch):
+    """Every answer lists every column, so reading all of them would block the event loop."""
+    await client.put_item("MUG")
+    await client.set_on_hand("MUG", 50, force=True, reason="count")
+    columns = 20
+    headings = ",".join(f"Date {number}" for number in range(columns))
+    day = ago(3).strftime("%Y-%m-%d")
+    await preview(tab, f"Order,SKU,Qty,{headings}\n1,MUG,1{f',{day}' * columns}\n")
+    assert QUESTION in tab.html
+    looked_up = []
+    getitem = Environment.getitem
+
+    def counting(environment, container, key):
+        looked_up.append(key)
+        return getitem(environment, container, key)
+
+    monkeypatch.setattr(Environment, "getitem", counting)
+    await tab.press("Update the preview")
+    assert QUESTION in tab.html
+    assert looked_up.count("times") < columns
