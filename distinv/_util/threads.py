@@ -14,7 +14,7 @@ import _thread
 import socket
 import sys
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import ExitStack, contextmanager
 from importlib import import_module
 from typing import Any, Protocol
@@ -29,6 +29,27 @@ def uses_gevent() -> bool:
     """Return whether gevent has patched this process."""
     monkey = sys.modules.get("gevent.monkey")
     return monkey is not None and any(map(monkey.is_module_patched, ("threading", "socket")))
+
+
+def uses_green_library() -> bool:
+    """Return whether gevent or eventlet has patched this process. Every sale calls this."""
+    if "gevent.monkey" in sys.modules and uses_gevent():
+        return True
+    return "eventlet.patcher" in sys.modules and bool(eventlet_patches())
+
+
+def eventlet_patches() -> Collection[str]:
+    """Return the parts that eventlet has patched, such as "thread". Importing it patches none."""
+    patcher = sys.modules.get("eventlet.patcher")
+    return getattr(patcher, "already_patched", ())
+
+
+def eventlet_host() -> int | None:
+    """Return the id of the calling OS thread if eventlet has made threads green, else None."""
+    if "thread" not in eventlet_patches():
+        return None
+    ident: int = import_module("eventlet.patcher").original("_thread").get_ident()
+    return ident
 
 
 def _unpatched(name: str) -> Any:

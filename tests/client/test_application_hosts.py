@@ -208,3 +208,49 @@ def test_manually_opened_client_is_closed_when_its_loop_ends(anyio_backend: str)
     inventory = anyio.run(shop.client().open, backend=anyio_backend)
     assert shop.gate.left
     asyncio.run(inventory.aclose())
+
+
+_UNDER_EVENTLET = """
+import sys
+import eventlet
+from eventlet import tpool
+from distinv import ConfigError
+from distinv.sync import InventoryClient
+
+def connect(**options):
+    return InventoryClient("shop", servers=[sys.argv[1]], **options)
+
+def assert_refused(sell):
+    try:
+        sell({"MUG": 1})
+    except ConfigError as error:
+        assert "use gevent" in str(error), error
+    else:
+        raise AssertionError("the sale was sent")
+
+early = connect()
+early.available("MUG")
+from distinv._util.threads import uses_green_library
+assert not uses_green_library()
+
+eventlet.monkey_patch()
+assert_refused(early.ship)
+early.close()
+assert_refused(connect(backend="trio").ship)
+with connect() as client:
+    for _ in range(5):
+        eventlet.sleep(0.05)
+        client.ship({"MUG": 1})
+    list(eventlet.GreenPool().imap(client.ship, [{"MUG": 1}] * 10))
+    assert_refused(connect().ship)
+    assert_refused(lambda lines: tpool.execute(client.ship, lines))
+with connect() as client:
+    client.ship({"MUG": 1})
+"""
+
+
+@pytest.mark.slow
+def test_blocking_client_sells_under_eventlet_or_refuses_before_sending(server: str) -> None:
+    subprocess.run([sys.executable, "-c", _UNDER_EVENTLET, server], timeout=60, check=True)
+    with sync.InventoryClient("shop", servers=[server]) as client:
+        assert client.available("MUG") == 100 - 16
