@@ -244,3 +244,37 @@ async def test_suite_fails_for_broken_discovery(
 def test_each_conformance_test_is_checked_against_a_broken_plugin() -> None:
     names = {name for name in dir(DiscoverySuite) if name.startswith("test_")}
     assert names == {name for name, _ in BROKEN_PLUGINS}
+
+
+class Fixed(Registry):
+    """Returns the host in its argument, with a port that no server has."""
+
+    def __init__(self, context: DiscoveryContext) -> None:
+        super().__init__(context)
+        self.known = [(context.argument, 1)] if context.argument else []
+
+    @classmethod
+    async def open(cls, context: DiscoveryContext) -> Fixed:
+        return cls(context)
+
+    async def refresh(self) -> None:
+        pass
+
+    async def aclose(self) -> None:
+        pass
+
+
+@pytest.mark.anyio
+@pytest.mark.parametrize(
+    ("host", "advice"),
+    [("127.0.0.1", "context.servers"), ("", "context.servers"), ("shop.test", "not a host name")],
+)
+async def test_discovery_suite_says_why_no_announcement_arrived(
+    host: str, advice: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("distinv.testing.conformance.discovery.ATTEMPTS", 1)
+    monkeypatch.setattr("distinv.testing.conformance.discovery.ATTEMPT_S", 0)
+    network = MemoryNetwork()
+    suite = DiscoverySuite.of(Fixed.open, transport=network.open_transport, argument=host)()
+    with pytest.raises(AssertionError, match=advice):
+        await suite.test_two_servers_find_each_other()

@@ -19,10 +19,17 @@ from distinv.testing.conformance.loops import ATTEMPT_S, ATTEMPTS, DEADLINE_S, L
 from distinv.testing.ports import free_port
 from distinv.transport.api import Address, Datagram, Transport, TransportContext, TransportFactory
 from distinv.transport.hosting import open_transport
-from distinv.transport.resolve import is_loopback
+from distinv.transport.resolve import is_ip_address, is_loopback
 from distinv.transport.udp import open_udp
 
 ANNOUNCEMENT_BYTES = 1_000
+
+_ADDRESS_ADVICE = (
+    "The suite's servers use random ports, and only the plugin's own targets are used. To learn "
+    "these addresses, register `context.address` in the factory, or pass `given=True` and read "
+    "`context.servers`. If the plugin reads a file or a registry, wrap its factory in one that "
+    "first writes `context.servers` there."
+)
 
 
 @define(eq=False)
@@ -63,7 +70,10 @@ class _Party:
             if targets := await self.fresh_targets():
                 return targets
             await anyio.sleep(ATTEMPT_S)
-        raise AssertionError("targets() returned no addresses, although another server is running")
+        raise AssertionError(
+            "targets() returned no addresses, although another server is running. "
+            f"{_ADDRESS_ADVICE}"
+        )
 
     async def announce(self, body: bytes) -> None:
         targets = await self.fresh_targets()
@@ -130,6 +140,7 @@ class DiscoverySuite(LoopSuite):
         """
         async with self._parties(2) as (party, _other):
             for host, _ in await party.first_targets() if self.transport is open_udp else ():
+                assert is_ip_address(host), f"target {host!r} must be a numeric IP address"
                 assert ip_address(host).is_loopback, f"target {host} is not a loopback address"
 
     async def test_two_servers_find_each_other(self) -> None:
@@ -257,8 +268,13 @@ async def _announce_until_received(sender: _Party, receiver: _Party, body: bytes
                 receiver.arrived = anyio.Event()
             return
     others = [(data[:20], source) for data, source in receiver.received[:3]]
-    raise AssertionError(
-        f"none of the {ATTEMPTS} announcements from {sender.transport.address} to "
-        f"{list(sender.discovery.targets())} arrived; the receiver got only these datagrams: "
-        f"{others}"
+    targets = list(sender.discovery.targets())
+    text = (
+        f"none of the {ATTEMPTS} announcements from {sender.transport.address} to {targets} "
+        f"arrived; the receiver got only these datagrams: {others}"
     )
+    if not all(is_ip_address(host) for host, _ in targets):
+        text += ". A target must have a numeric IP address, not a host name"
+    elif receiver.transport.address not in targets:
+        text += f". The receiver is at {receiver.transport.address}. {_ADDRESS_ADVICE}"
+    raise AssertionError(text)
