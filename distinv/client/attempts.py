@@ -28,7 +28,7 @@ from typing import TypeAlias, TypeVar
 
 import msgspec
 
-from distinv._util.messages import RESOLVE_ADVICE, Message, default_text
+from distinv._util.messages import RESOLVE_ADVICE, Message, default_text, set_text, text_of
 from distinv.errors import (
     ConfigError,
     DistinvError,
@@ -219,7 +219,7 @@ class Attempts:
                 error = self._checked(key, error)
             if isinstance(error, OutcomeUnknown):
                 self._record_abandoned(entry, error)
-                error.idempotency_key = key
+                _use_own_key(error, key)
             else:
                 _TABLE.drop_if_settled((self._cluster_name, key), entry)
         return error
@@ -371,6 +371,19 @@ class Attempts:
         if is_in_doubt or _TABLE.has_overflowed(name):
             return still_unknown(key, error)
         return error
+
+
+def _use_own_key(error: OutcomeUnknown, key: str) -> None:
+    """Give an error the call's idempotency key, for which `resolve` is not always final."""
+    is_from_session = parse_session_key(error.idempotency_key or "") is not None
+    if is_from_session:
+        text = Message(
+            "{unknown} If you chose the idempotency key, send the command again with the same key "
+            "instead.",
+            unknown=text_of(error),
+        )
+        set_text(error, text)
+    error.idempotency_key = key
 
 
 def still_unknown(key: str, cause: DistinvError) -> OutcomeUnknown:

@@ -50,8 +50,9 @@ _RETRY_REJECTED = (
 )
 
 
-def too_many_reads() -> Overloaded:
-    return Overloaded("This client has too many pending reads.", retry_after=RETRY_AFTER)
+def too_many_reads(limit: int) -> Overloaded:
+    text = f"This client has too many pending reads. The limit is {limit} (`Limits.pending_reads`)."
+    return Overloaded(text, retry_after=RETRY_AFTER)
 
 
 class PendingRead(msgspec.Struct, eq=False):
@@ -160,7 +161,7 @@ class Reads:
     ) -> int:
         """Queue a read or an admin request, and return its id. Raises Overloaded."""
         if len(self.open) >= self._limits.pending_reads:
-            raise too_many_reads()
+            raise too_many_reads(self._limits.pending_reads)
         read = PendingRead(
             linearizable, min_seq, body, deadline, self, 0, admin, patience_us, may_extend
         )

@@ -91,7 +91,7 @@ class ClientSession:
         """
         reads = self._reads
         if len(reads.open) + len(self._short_reads.open) >= self._reads_max:
-            raise too_many_reads()
+            raise too_many_reads(self._reads_max)
         read = PendingRead(
             linearizable,
             min_seq,
@@ -181,7 +181,8 @@ class ClientSession:
 
     def _check_room(self) -> None:
         if len(self._calls) >= self._calls_max:
-            raise Overloaded("This client has too many pending calls.", retry_after=RETRY_AFTER)
+            text = f"This client has too many pending calls. The limit is {self._calls_max}."
+            raise Overloaded(text, retry_after=RETRY_AFTER)
 
     def detach(self, call: int) -> DistinvError | None:
         """Drop a cancelled call, without producing a completion.

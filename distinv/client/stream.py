@@ -159,10 +159,10 @@ class CommandStream:
                 f"{limits.client_window_bytes}."
             )
         bytes_held = self._bytes_held + size
-        if self.held >= limits.pending_commands or bytes_held > limits.client_queue_bytes:
-            raise Overloaded(
-                "This client has too many unanswered commands.", retry_after=RETRY_AFTER
-            )
+        if self.held >= limits.pending_commands:
+            raise _overloaded(f"{limits.pending_commands} commands (`Limits.pending_commands`)")
+        if bytes_held > limits.client_queue_bytes:
+            raise _overloaded(f"{limits.client_queue_bytes} bytes (`Limits.client_queue_bytes`)")
         command = PendingCommand(body, deadline, key, self, trace)
         call = self._calls.enter(command)
         self._waiting[call] = command
@@ -616,3 +616,8 @@ class UnclaimedOutcomes:
         """Fail the waiting calls with OutcomeUnknown, because the session has expired."""
         for caller in self.callers.pop((session, number), ()):
             caller.expire(0)
+
+
+def _overloaded(limit: str) -> Overloaded:
+    text = f"This client has too many unanswered commands. The limit is {limit}."
+    return Overloaded(text, retry_after=RETRY_AFTER)

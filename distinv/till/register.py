@@ -20,6 +20,7 @@ from distinv.errors import HistoryMismatch, InvalidRequest, TooManyLines
 from distinv.inventory.protocol.rules import (
     GRACE_US,
     LIMITS,
+    check_for_sku,
     check_location,
     check_quantity,
     check_sku,
@@ -171,14 +172,15 @@ class Register:
         units: dict[str, int] = {}
         for row in rows:
             check_sku(row.sku)
-            check_quantity(row.quantity)
+            check_for_sku(row.sku, check_quantity, row.quantity)
             if row.location not in (None, self._context.location):
                 raise InvalidRequest(
                     f"This till books only at {self._context.location!r}, "
                     f"not at {row.location!r:.60}."
                 )
             units[row.sku] = units.get(row.sku, 0) + row.quantity
-        check_quantity(max(units.values()))
+        for sku, total in units.items():
+            check_for_sku(sku, check_quantity, total)
         return units
 
     def void(self, number: ReceiptNumber) -> None:

@@ -7,8 +7,11 @@ tools cannot store.
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
+from distinv._util.messages import Message, set_text, text_of
 from distinv.config import SECOND, Limits
-from distinv.errors import InvalidRequest
+from distinv.errors import InvalidQuantity, InvalidRequest
 from distinv.inventory.protocol.rejections import Reason, error_of
 
 GRACE_US = 300 * SECOND
@@ -83,6 +86,20 @@ def check_level(value: object, limits: Limits = LIMITS) -> None:
     """Raise InvalidQuantity unless `value` is a valid stock level."""
     if type(value) is not int or not 0 <= value <= limits.level_max:
         raise error_of(Reason.LEVEL, _show(value))
+
+
+def check_for_sku(
+    sku: str, check: Callable[[int, Limits], None], quantity: int, limits: Limits = LIMITS
+) -> None:
+    """Call `check` on a quantity, and name the SKU in its error.
+
+    Only the text changes. The error's reason and values, which servers store, stay the same.
+    """
+    try:
+        check(quantity, limits)
+    except InvalidQuantity as error:
+        set_text(error, Message("{problem} The SKU is {sku!r}.", problem=text_of(error), sku=sku))
+        raise
 
 
 def check_version(value: object) -> None:

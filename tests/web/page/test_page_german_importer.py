@@ -69,7 +69,9 @@ def used_templates():
     """Return the templates in the source, and the vocabulary that it passes to `term`."""
     templates = set()
     utilities = PACKAGE / "_util/times.py", PACKAGE / "_util/layout_limits.py"
-    for path in [*IMPORTER, *PACKAGE.glob("api/history/**/*.py"), *utilities]:
+    protocol = PACKAGE / "inventory/protocol"
+    checks = protocol / "rules.py", protocol / "operations/catalog.py"
+    for path in [*IMPORTER, *PACKAGE.glob("api/history/**/*.py"), *utilities, *checks]:
         for call in filter(is_message, ast.walk(parsed(path))):
             place = f"{path.name}:{call.lineno}"
             assert isinstance(call.args[0], ast.Constant), f"{place} needs a literal template"

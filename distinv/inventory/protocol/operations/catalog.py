@@ -4,6 +4,7 @@ from collections.abc import Sequence
 
 import msgspec
 
+from distinv._util.messages import Message, set_text, text_of
 from distinv.config import Limits
 from distinv.errors import InvalidRequest
 from distinv.inventory.protocol.barcodes import BARCODES_MAX
@@ -21,6 +22,7 @@ from distinv.inventory.protocol.kinds import Kind
 from distinv.inventory.protocol.rejections import Reason, error_of
 from distinv.inventory.protocol.rules import (
     check_field,
+    check_for_sku,
     check_level,
     check_location,
     check_sku,
@@ -117,7 +119,7 @@ class SetThresholds(BaseOperation, frozen=True, tag=20):
     def check(self, limits: Limits) -> None:
         check_sku(self.sku, limits)
         if self.reorder_point is not None:
-            check_level(self.reorder_point, limits)
+            check_for_sku(self.sku, check_level, self.reorder_point, limits)
 
     def touches(self) -> Sequence[Target]:
         return [ItemEntry(self.sku)]
@@ -164,14 +166,23 @@ class DeleteLocation(BaseOperation, frozen=True, tag=4):
         return [LocationEntry(self.name)]
 
 
+def _check_attribute_value(value: AttributeValue, limits: Limits) -> None:
+    if isinstance(value, str):
+        check_field(Reason.ATTRIBUTE_TEXT, value, limits.attributes_bytes)
+    elif value is not None and not isinstance(value, bool | int):
+        raise InvalidRequest("An attribute value must be a str, an int, a bool or None.")
+    elif isinstance(value, int) and not -(2**63) <= value < 2**63:
+        raise error_of(Reason.ATTRIBUTE_RANGE)
+
+
 def _check_attributes(attributes: dict[str, AttributeValue], limits: Limits) -> None:
     for name, value in attributes.items():
         check_field(Reason.ATTRIBUTE_NAME, name, limits.name_chars)
-        if isinstance(value, str):
-            check_field(Reason.ATTRIBUTE_TEXT, value, limits.attributes_bytes)
-        elif value is not None and not isinstance(value, bool | int):
-            raise InvalidRequest("An attribute value must be a str, an int, a bool or None.")
-        elif isinstance(value, int) and not -(2**63) <= value < 2**63:
-            raise error_of(Reason.ATTRIBUTE_RANGE)
+        try:
+            _check_attribute_value(value, limits)
+        except InvalidRequest as error:
+            problem = text_of(error)
+            set_text(error, Message("{problem} Its name is {name!r}.", problem=problem, name=name))
+            raise
     if len(msgspec.msgpack.encode(attributes)) > limits.attributes_bytes:
         raise error_of(Reason.ATTRIBUTES_LONG, limits.attributes_bytes)

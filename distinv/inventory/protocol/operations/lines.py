@@ -5,7 +5,13 @@ from collections.abc import Callable, Sequence
 from distinv.config import Limits
 from distinv.inventory.protocol.declarations import ArrayStruct, Stock, Target
 from distinv.inventory.protocol.rejections import Reason, error_of
-from distinv.inventory.protocol.rules import check_bound, check_location, check_quantity, check_sku
+from distinv.inventory.protocol.rules import (
+    check_bound,
+    check_for_sku,
+    check_location,
+    check_quantity,
+    check_sku,
+)
 
 
 class LineRow(ArrayStruct, frozen=True):
@@ -73,7 +79,7 @@ def check_lines(
         if not plain:
             check_sku(sku, limits)
         if type(quantity) is not int or not 1 <= quantity <= most:
-            check(quantity, limits)
+            check_for_sku(sku, check, quantity, limits)
         if line.location is not None:
             if with_location is not None:
                 raise error_of(with_location)

@@ -17,6 +17,7 @@ from distinv.inventory.protocol.kinds import Kind
 from distinv.inventory.protocol.operations.lines import LineRow, check_lines
 from distinv.inventory.protocol.rejections import Reason
 from distinv.inventory.protocol.rules import (
+    check_for_sku,
     check_level,
     check_location,
     check_number,
@@ -58,7 +59,7 @@ class RecordCount(BaseOperation, frozen=True, tag=16):
         sums: dict[str, int] = {}
         for line in self.lines:
             sums[line.sku] = sums.get(line.sku, 0) + line.quantity
-            check_level(sums[line.sku], limits)
+            check_for_sku(line.sku, check_level, sums[line.sku], limits)
 
     def touches(self) -> Sequence[Target]:
         return [OfStocktake(self.count)]
