@@ -5,6 +5,7 @@
     python -m benchmarks orders --report results        # only this part; keeps the others
     python -m benchmarks compare --peers etcd floor     # only the comparison with these peers
     python -m benchmarks workers --baseline ../old      # the goals, and gains over a checkout
+    python -m benchmarks gap --baseline ../old          # failover beside a checkout
     python -m benchmarks workers --sync-ms 2            # on a simulated slower disk
 
 By default, the suite runs the parts that make up the report: orders compared with PostgreSQL and
@@ -188,7 +189,10 @@ def make_parser() -> argparse.ArgumentParser:
         "0 skips the check (default: 60)",
     )
     parser.add_argument(
-        "--kills", metavar="N", type=int, help="leader kills (default: 50, or 3 with --quick)"
+        "--kills",
+        metavar="N",
+        type=int,
+        help="gap: rounds, each with a killed and a silent leader (default: 50, or 3 with --quick)",
     )
     parser.add_argument(
         "--levels",
@@ -216,8 +220,9 @@ def make_parser() -> argparse.ArgumentParser:
         "--baseline",
         metavar="DIR",
         type=checkout,
-        help="workers, slow-disk, backlog, busy-day, books, import-cpu: also measure this checkout "
-        "of distinv 0.3.0 or later (0.4.0 for busy-day, 0.5.0 for books and import-cpu)",
+        help="workers, gap, slow-disk, backlog, busy-day, books, import-cpu: also measure this "
+        "checkout of distinv 0.3.0 or later (0.4.0 for busy-day, 0.5.0 for books and import-cpu, "
+        "0.10.0 for gap)",
     )
     parser.add_argument(
         "--jobs",

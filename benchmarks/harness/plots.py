@@ -14,7 +14,8 @@ import matplotlib.pyplot as plt
 from matplotlib.axes import Axes
 from matplotlib.ticker import FuncFormatter, NullFormatter
 
-from benchmarks.failures.gap import FAULTS, LABELS, WRITERS
+from benchmarks.failures.gap import FAULTS, LABELS
+from benchmarks.failures.gap_round import WRITERS
 from benchmarks.harness import sync_delay
 from benchmarks.harness.turns import QUANTILES
 from benchmarks.throughput.compare import READERS
@@ -25,6 +26,7 @@ SIZE = (7.2, 4.2)
 """Figure size in inches."""
 COLORS = {
     "distinv": "#c1121f",
+    "baseline": "#e5989b",
     "postgresql": "#336791",
     "postgresql-early": "#9dbcd4",
     "floor": "#6c757d",

@@ -16,14 +16,13 @@ from benchmarks.harness.workload import SKUS
 from benchmarks.peers.api import Load, Promises, Ship, Work, calling
 from distinv import InventoryClient, calls
 from distinv.errors import InsufficientStock
-from distinv.testing.processes import ServerProcess, ServerProcesses
+from distinv.testing.processes import ServerProcesses
 
 
 @define(eq=False)
 class Running:
     servers: ServerProcesses
     inventory: InventoryClient
-    failed: ServerProcess | None = None
 
     @property
     def pids(self) -> Sequence[int]:
@@ -57,20 +56,6 @@ class Running:
 
     async def on_hand(self) -> Mapping[str, int]:
         return {level.sku: level.on_hand async for level in self.inventory.iter_levels()}
-
-    async def kill_leader(self) -> None:
-        self.failed = await self.servers.leader()
-        await self.failed.kill()
-
-    async def pause_leader(self) -> None:
-        self.failed = await self.servers.leader()
-        self.failed.pause()
-
-    async def restart(self) -> None:
-        assert self.failed is not None
-        await self.failed.kill()
-        await self.failed.start()
-        await self.servers.leader()
 
 
 class Distinv:

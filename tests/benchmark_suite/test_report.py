@@ -12,7 +12,7 @@ import pytest
 
 from benchmarks.__main__ import main, read_options
 from benchmarks.failures import gap
-from benchmarks.failures.gap import Failover, Round
+from benchmarks.failures.gap_round import Failover, Round
 from benchmarks.harness import goals, ratios, report
 from benchmarks.parts import PARTS
 from benchmarks.throughput import workers

@@ -13,10 +13,11 @@ import anyio
 import pytest
 
 from benchmarks import __main__ as benchmarks
-from benchmarks.failures import gap, rolling, switching
+from benchmarks.failures import gap_round, rolling, switching
 from benchmarks.harness import goals, load
 from benchmarks.shop import till, till_requests
 from benchmarks.throughput import long_day, rates, sizing, transports, web
+from distinv import InventoryClient
 from distinv.testing.processes import ServerProcesses
 
 pytestmark = pytest.mark.sampled
@@ -33,7 +34,7 @@ def short_waits(quick_program: tuple[str, str], monkeypatch: pytest.MonkeyPatch)
     monkeypatch.setattr(load, "run_round", partial(load.run_round, warm_up_s=0.05))
     monkeypatch.chdir(ROOT)  # The servers must be able to import benchmarks.harness.short_log.
     for module, pause in (
-        (gap, "QUIET_S"),
+        (gap_round, "QUIET_S"),
         (load, "WARM_UP_S"),
         (rolling, "QUIET_S"),
         (rolling, "AROUND_S"),
@@ -62,10 +63,36 @@ def test_rate_and_memory_benchmarks_report_figures(run: Run) -> None:
 
 
 @pytest.mark.slow
-def test_gap_benchmark_measures_each_event(run: Run) -> None:
-    gaps = run("gap", "--kills", "1", "--peers", "distinv")["write_gap_ms"]["peers"]["distinv"]
-    assert gaps.keys() == {"killed", "silent", "returned"}
-    assert all(gap_ms["median"] > 0 for gap_ms in gaps.values())
+def test_gap_benchmark_measures_each_event_beside_a_baseline(run: Run) -> None:
+    found = run("gap", "--kills", "1", "--peers", "distinv", "--baseline", str(ROOT))
+    peers = found["write_gap_ms"]["peers"]
+    assert list(peers) == ["distinv", "baseline"]
+    for gaps in peers.values():
+        assert gaps.keys() == {"killed", "silent", "returned"}
+        assert all(gap_ms["median"] > 0 for gap_ms in gaps.values())
+
+
+@pytest.mark.slow
+def test_gap_round_has_a_new_client_for_each_fault(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    writers: set[InventoryClient] = set()
+    watchers: set[InventoryClient] = set()
+    status = InventoryClient.status
+
+    async def record_update(inventory: InventoryClient, sku: str) -> None:
+        writers.add(inventory)
+        await load.update(inventory, sku)
+
+    async def record_status(inventory: InventoryClient, **options: Any) -> Any:
+        watchers.add(inventory)
+        return await status(inventory, **options)
+
+    monkeypatch.setattr(gap_round, "update", record_update)
+    monkeypatch.setattr(InventoryClient, "status", record_status)
+    anyio.run(gap_round.run_on_new_cluster, "ring", tmp_path)
+    assert (len(writers), len(watchers)) == (2, 1)
+    assert writers.isdisjoint(watchers)
 
 
 @pytest.mark.slow
