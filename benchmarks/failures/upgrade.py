@@ -1,16 +1,19 @@
 """Upgrades a cluster from an earlier release under load, one server at a time.
 
-The servers start on the earlier release, with a store in its format. After the last upgrade, the
-cluster switches protocols, migrates the ledger and adds checksums. Meanwhile, the leader is killed
-with SIGKILL and restarted. The load continues until every server has finished the migration.
+The servers start on the earlier release, with a store of that release's newest protocol. After the
+last upgrade, the cluster switches protocols if this code has a newer one, and the leader is killed
+with SIGKILL and restarted. A store from before protocol 4 also needs a migration, which converts
+its ledger and adds checksums. The kill must then interrupt it, and the load continues to its end.
 """
 
 from __future__ import annotations
 
 import argparse
 import io
+import os
 import random
 import sqlite3
+import sys
 import tarfile
 from contextlib import closing
 from pathlib import Path
@@ -37,12 +40,12 @@ from distinv.inventory.database.schema import open_reader
 from distinv.runtime.snapshots import STORE_FILE
 from distinv.testing.processes import ServerProcess, ServerProcesses
 from distinv.testing.server_process import ServerFailed, wait_until
-from distinv.wire.versions import NEWEST_PROTOCOL
+from distinv.wire.versions import NEWEST_PROTOCOL, Since
 
 RELEASE = "2a9a5a6"
 CALLERS = 64
 SPARE_KEYS = 20_000
-"""Keys that the load may use before the switch. The earlier release limits the number of keys."""
+"""Keys that the load may use before the switch. Protocols 1 and 2 limit the number of keys."""
 REPLAYS = 500
 """Orders to send again in each check, from both the history and the load."""
 QUIET_S = 1.0
@@ -54,6 +57,11 @@ sys.path.insert(0, sys.argv[sys.argv.index("--data") + 1] + ".release")
 runpy.run_module("distinv", run_name="__main__")
 """
 """Runs the release that a link beside the data directory points to, or else this code."""
+_PRINT_PROTOCOL = """
+from distinv.wire import frame
+print(max(getattr(frame, "PROTOCOL_VERSIONS", None) or frame.SPEAKS))
+"""
+"""Prints the newest protocol of a release. Before 0.3.0, the range had the name `SPEAKS`."""
 
 
 @define(eq=False)
@@ -129,6 +137,22 @@ async def extract(release: str, target: Path) -> None:
         archive.extractall(target)
 
 
+async def protocol_of(release: Path) -> int:
+    """Return the newest protocol of the package in the directory `release`."""
+    command = [sys.executable, "-c", _PRINT_PROTOCOL]
+    done = await anyio.run_process(
+        command, env=os.environ | {"PYTHONPATH": str(release)}, cwd=release, check=False
+    )
+    if done.returncode:
+        raise ServerFailed(f"cannot read the release's protocol: {done.stderr.decode().strip()}")
+    return int(done.stdout)
+
+
+def needs_migration(protocol: int) -> bool:
+    """Return whether servers rewrite a store of this protocol in the background after a switch."""
+    return protocol < Since.ROW_CHECKSUMS
+
+
 @frozen
 class Progress:
     """The state of the migration in one server's store."""
@@ -168,7 +192,8 @@ async def upgrade(servers: ServerProcesses, load: Load) -> dict[str, Any]:
         await server.stop(TIMEOUT_S)
         Path(f"{server.data_dir}.release").unlink()
         await server.start(TIMEOUT_S)
-        if server is not servers.servers[-1]:  # A short migration could end during this wait.
+        # A short migration could end during the wait for the last server.
+        if server is not servers.servers[-1] or not needs_migration(before):
             await wait_following(servers, server)
     load.phase = "switch"
     await wait_until(
@@ -181,11 +206,11 @@ async def upgrade(servers: ServerProcesses, load: Load) -> dict[str, Any]:
     load.phase = "leader killed"
     await leader.kill()
     killed = progress(leader)
-    if killed.is_done:
+    if needs_migration(before) and killed.is_done:
         load.failed.append("the migration ended before the kill; use more --orders")
     await leader.start(TIMEOUT_S)
     await wait_following(servers, leader)
-    load.phase = "migration"
+    load.phase = "migration" if needs_migration(before) else "upgraded"
     await load.replay()
     with anyio.move_on_after(MIGRATION_TIMEOUT_S) as waiting:
         while not all(progress(each).is_done for each in servers.servers):
@@ -195,7 +220,7 @@ async def upgrade(servers: ServerProcesses, load: Load) -> dict[str, Any]:
     if waiting.cancelled_caught:
         load.failed.append(f"the migration did not end within {MIGRATION_TIMEOUT_S:g} s")
     migration_s = round(perf_counter() - began)
-    load.phase = "migrated"
+    load.phase = "upgraded"
     await load.replay()
     return {
         "protocols": [before, progress(leader).protocol],
@@ -207,14 +232,16 @@ async def upgrade(servers: ServerProcesses, load: Load) -> dict[str, Any]:
 
 async def measure(options: argparse.Namespace) -> dict[str, Any]:
     history = History(options.orders or ORDERS, options.cache)
-    keyless = max(0, history.orders + SPARE_KEYS - KEYS_MAX_BEFORE_PROTOCOL_3)
     with TemporaryDirectory(dir=options.directory, prefix="upgrade-") as scratch:
         directory = Path(scratch).resolve()
         await extract(options.release, directory / "release")
         for number in (1, 2, 3):
             (directory / f"server-{number}.release").symlink_to("release")
-        # The earlier release switches the store from protocol 1 to its own newest protocol.
-        store = store_of(history, 1, keyless)
+        protocol = await protocol_of(directory / "release")
+        keyless = 0
+        if protocol < Since.INDEXES:
+            keyless = max(0, history.orders + SPARE_KEYS - KEYS_MAX_BEFORE_PROTOCOL_3)
+        store = store_of(history, protocol, keyless)
         async with (
             servers_on(store, 3, directory, program=("-c", _LAUNCHER)) as servers,
             servers.client("shop") as inventory,
@@ -254,8 +281,8 @@ async def measure(options: argparse.Namespace) -> dict[str, Any]:
 
 def succeeded(found: dict[str, Any]) -> bool:
     data = found["upgrade"]
-    before, after = data["protocols"]
-    return not data["failed_count"] and len(data["digests"]) == 1 and before < after
+    _, after = data["protocols"]
+    return not data["failed_count"] and len(data["digests"]) == 1 and after == NEWEST_PROTOCOL
 
 
 def show(found: dict[str, Any]) -> None:
@@ -264,10 +291,17 @@ def show(found: dict[str, Any]) -> None:
         f"Upgrade from {data['release']} with {data['history']:,} orders in the store and "
         f"{CALLERS} callers.\n"
         f"Protocol: {data['protocols'][0]} before, {data['protocols'][1]} after. "
-        f"Live keys: {data['keys'][0]:,} before, {data['keys'][1]:,} after.\n"
-        f"The leader was killed with {data['left']:,} ledger rows left to migrate, and "
-        f"{data['tables_left']} tables without complete checksums.\n"
-        f"The migration took {data['migration_s']:,} s.\n"
+        f"Live keys: {data['keys'][0]:,} before, {data['keys'][1]:,} after."
+    )
+    if needs_migration(data["protocols"][0]):
+        print(
+            f"The leader was killed with {data['left']:,} ledger rows left to migrate, and "
+            f"{data['tables_left']} tables without complete checksums.\n"
+            f"The migration took {data['migration_s']:,} s."
+        )
+    else:
+        print("The store needed no migration. The leader was killed after the last restart.")
+    print(
         f"{data['replayed']:,} earlier orders were sent again. Failed calls and checks: "
         f"{data['failed_count']}.\n"
         f"All servers pass verify. Their digests "
