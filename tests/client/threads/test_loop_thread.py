@@ -125,7 +125,7 @@ def test_session_is_lent_only_to_other_threads_while_it_is_on_offer(loop, monkey
     assert isinstance(loop.free_lender(), Lender)
     assert loop.call(loop.free_lender) is None
     with monkeypatch.context() as patch:
-        patch.setattr(loop_thread, "uses_gevent", lambda: True)
+        patch.setattr(loop_thread, "uses_green_library", lambda: True)
         assert loop.free_lender() is None
 
 

@@ -18,6 +18,7 @@ def partial_context(**fields: Any) -> Context:
         "limits": Limits(),
         "update_leadership_view": lambda: None,
         "random": Random(1),
+        "lines": [],
         "node": SimpleNamespace(time_us=0),
         "endpoint": SimpleNamespace(protocol_of=lambda peer: NEWEST_PROTOCOL, key_prints=()),
     }
