@@ -8,14 +8,14 @@
     python -m benchmarks gap --baseline ../old          # failover beside a checkout
     python -m benchmarks workers --sync-ms 2            # on a simulated slower disk
 
-By default, the suite runs the parts that make up the report: orders compared with PostgreSQL and
-JetStream, worker processes, a long run, sizing, updates compared with other peers, failover, a slow
-disk, scaling, TCP compared with UDP, and switching strategies. The other parts run only when named:
+By default, the suite runs the parts that make up the report: orders and worker processes compared
+with PostgreSQL, sizing, updates compared with other peers, failover, scaling, TCP compared with
+UDP, a busy day, and shared logs. The other parts run only when named:
 
     python -m benchmarks updates reads memory           # distinv alone
     python -m benchmarks births --runs 200
     python -m benchmarks books --baseline ../old
-    python -m benchmarks busy-day --baseline ../old
+    python -m benchmarks long-day loss slow-disk switching calls
     python -m benchmarks come-back --commands 200000
     python -m benchmarks million --levels 1000000
     python -m benchmarks rolling --callers 64
@@ -45,8 +45,7 @@ from typing import Any
 import anyio
 
 from benchmarks.failures import upgrade
-from benchmarks.harness import goals, machine, quiet, ratios, report
-from benchmarks.harness.figures import show_figures
+from benchmarks.harness import goals, machine, quiet, report
 from benchmarks.parts import PARTS, REPORT, parts_of, show_part
 from benchmarks.peers import PEERS
 from benchmarks.shop import chain_day
@@ -94,10 +93,6 @@ def show(results: dict[str, Any]) -> None:
         show_part(name, part, results)
         if warning := quiet.warning(runs[name]):
             print(warning)
-    if measured := list(ratios.measured(results)):
-        print("\nother ratios, computed per round:")
-        for label, figures in measured:
-            print(f"{label:<58}{show_figures(figures)}")
     if table := goals.markdown(results):
         print("", *table, sep="\n")
     listed = ", ".join(f"{name} {run['took_s']}" for name, run in runs.items())
@@ -298,9 +293,11 @@ def read_options(arguments: list[str] | None = None) -> argparse.Namespace:
         if unknown:
             parser.error(f"unknown {kind} {unknown[0]!r}; choose from: {', '.join(known)}")
     options.parts = options.parts or list(REPORT)
-    if options.backend != "asyncio" and {"orders", "keyed", "compare", "gap", "web"} & set(
-        options.parts
-    ):
+    if options.report is not None and not set(options.parts) <= REPORT.keys():
+        parser.error(
+            f"--report applies only to the parts {', '.join(REPORT)}; for others, use --json"
+        )
+    if options.backend != "asyncio" and {"orders", "compare", "gap", "web"} & set(options.parts):
         parser.error("the peers' clients require asyncio; choose other parts for --backend trio")
     if not 0 <= options.sync_ms <= SYNC_MS_MAX:
         parser.error(f"--sync-ms must be between 0 and {SYNC_MS_MAX}")

@@ -25,7 +25,7 @@ from benchmarks.throughput import (
     calls,
     catalog,
     compare,
-    keyed,
+    curves,
     long_day,
     multicast,
     orders,
@@ -36,7 +36,6 @@ from benchmarks.throughput import (
     web,
     workers,
 )
-from benchmarks.throughput.curves import CURVES
 
 
 class Part(Protocol):
@@ -52,27 +51,33 @@ class Part(Protocol):
 REPORT: dict[str, Part] = {
     "orders": orders,
     "workers": workers,
-    "keyed": keyed,
-    "long-day": long_day,
     "sizing": sizing,
     "compare": compare,
     "gap": gap,
-    "slow-disk": slow_disk,
-    **{curve.name: curve for curve in CURVES},
+    "servers": curves.SERVERS,
+    "lines": curves.LINES,
+    "skus": curves.SKUS,
     "transports": transports,
-    "switching": switching,
-    "calls": calls,
+    "busy-day": busy_day,
+    "shared-log": shared_log,
 }
-"""The parts that run by default."""
+"""The parts of the report, which run by default. Each helps a user to choose, size or tune distinv.
+
+A release measures all of them on one commit, so a benchmark for developers belongs in `BY_NAME`.
+"""
 
 BY_NAME: dict[str, Part] = {
     "updates": rates,
     "reads": rates,
     "memory": rates,
+    "long-day": long_day,
+    "loss": curves.LOSS,
+    "calls": calls,
+    "slow-disk": slow_disk,
+    "switching": switching,
     "backlog": backlog,
     "births": births,
     "books": books,
-    "busy-day": busy_day,
     "come-back": come_back,
     "slow-line": slow_line,
     "branch-copy": branch_copy,
@@ -83,7 +88,6 @@ BY_NAME: dict[str, Part] = {
     "import-cpu": import_cpu,
     "till": till,
     "multicast": multicast,
-    "shared-log": shared_log,
     "web": web,
     "catalog": catalog,
 }

@@ -19,7 +19,7 @@ LINES = 3
 
 @frozen
 class Order:
-    key: str | None
+    key: str
     """Idempotency key. An order repeated with the same key is shipped once."""
     skus: Sequence[str]
     """Distinct SKUs, of which one unit each is ordered."""

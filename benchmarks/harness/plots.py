@@ -194,15 +194,6 @@ def curve(
     return paint
 
 
-def day(results: Results, axes: Axes) -> None:
-    rows = results["long_day"]["rows"]
-    millions, rates = [row["orders"] / 1e6 for row in rows], [row["per_s"] for row in rows]
-    axes.plot(millions, rates, marker="o", markersize=4, color=OURS)
-    axes.set(xlabel="orders in the store (millions)", ylabel="orders per second")
-    axes.set_ylim(0, 1.1 * max(rates))
-    axes.set_title("Throughput as the store grows (64 callers, no pause)")
-
-
 PLOTS: dict[str, tuple[str, Callable[[Results, Axes], None]]] = {
     "orders": ("orders", shipped),
     "compare-throughput": ("compare", throughput),
@@ -231,17 +222,6 @@ PLOTS: dict[str, tuple[str, Callable[[Results, Axes], None]]] = {
             "CPU time by inventory size (one server)",
         ),
     ),
-    "loss": (
-        "loss",
-        curve(
-            "loss",
-            "per_s",
-            "updates per second",
-            "Throughput under packet loss (64 callers)",
-            log=False,
-        ),
-    ),
-    "long-day": ("long_day", day),
 }
 """The result key and drawing function of each plot, by file name.
 

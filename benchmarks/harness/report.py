@@ -11,40 +11,23 @@ from contextlib import redirect_stdout
 from pathlib import Path
 from typing import Any
 
-from benchmarks.harness import machine, quiet, ratios
-from benchmarks.harness.figures import show_figures
-from benchmarks.parts import PARTS, parts_of, show_part
+from benchmarks.harness import machine, quiet
+from benchmarks.parts import REPORT, parts_of, show_part
 from benchmarks.throughput import orders
 
 NO_PLOTS = "plots require matplotlib; run pip install -e '.[benchmarks]', then use --plot"
 TITLES = {
     "orders": "Orders compared with PostgreSQL",
     "workers": "Worker processes compared with PostgreSQL",
-    "keyed": "Orders with and without keys, compared with JetStream",
-    "long-day": "Orders without a pause",
-    "busy-day": "Back-office work in a chain of shops",
     "sizing": "Cost of the history",
-    "upgrade": "Rolling upgrade",
     "compare": "Updates and reads compared with other systems",
     "gap": "Failover",
-    "slow-disk": "A leader with a slow disk",
-    "backlog": "Failover during a backlog",
-    "replace": "Replacing servers",
-    "books": "Stock reports",
-    "import-cpu": "CPU time of imports",
-    "till": "Tills",
     "servers": "Cluster size",
     "lines": "Order size",
     "skus": "Inventory size",
-    "loss": "Packet loss",
-    "backends": "asyncio and trio",
     "transports": "TCP compared with UDP",
-    "switching": "Switching strategies under load",
+    "busy-day": "Back-office work in a chain of shops",
     "shared-log": "Logs in PostgreSQL and NATS",
-    "multicast": "Multicast strategies",
-    "web": "HTTP API",
-    "catalog": "Memory of the HTTP API",
-    "calls": "Function calls per sale",
 }
 """Section titles, by part name."""
 
@@ -72,7 +55,7 @@ def merged(stored: dict[str, Any], new: dict[str, Any]) -> dict[str, Any]:
     runs = stored["runs"] | new["runs"]
     runs |= {name: stored["runs"][name] for name in good & new["failed"].keys()}
     return (stored | new) | {
-        "runs": {name: runs[name] for name in PARTS if name in runs},
+        "runs": {name: runs[name] for name in REPORT if name in runs},
         "failed": {name: reason for name, reason in failed.items() if name not in good},
     }
 
@@ -97,18 +80,13 @@ def markdown(results: dict[str, Any], pictures: Sequence[str]) -> Iterator[str]:
     if "orders" in results:
         yield from ("", "## Summary: distinv and PostgreSQL", "", *orders.markdown(results))
         yield from load_warning(results["runs"]["orders"])
-    if measured := list(ratios.measured(results)):
-        yield from ("", "## Other ratios", "", "| Comparison | Ratio per round |", "|---|---|")
-        for label, figures in measured:
-            yield f"| {label} | {show_figures(figures)} |"
     yield from promises(results)
     for name, part in parts_of(results["runs"]):
         text = io.StringIO()
         with redirect_stdout(text):
             show_part(name, part, results)
         lines = [line.rstrip() for line in text.getvalue().strip("\n").splitlines()]
-        heading = f"{TITLES[name]} (`{name}`)" if name in TITLES else f"`{name}`"
-        yield from ("", f"## {heading}", "", origin(results["runs"][name]))
+        yield from ("", f"## {TITLES[name]} (`{name}`)", "", origin(results["runs"][name]))
         yield from load_warning(results["runs"][name])
         yield from ("", "```text", *lines, "```")
         for picture in pictures:

@@ -119,12 +119,10 @@ has synced the order.
 """
 
 
-class ShippingServers(Servers, Protocol):
+class StockServers(Servers, Protocol):
     def shipping(self, callers: int, /) -> AbstractAsyncContextManager[Ship]:
         """Provide a `Ship` function for `callers` concurrent callers until the context exits."""
 
-
-class StockServers(ShippingServers, Protocol):
     async def receive(self, stock: Mapping[str, int], /) -> None:
         """Create new SKUs with the given stock."""
 

@@ -9,9 +9,8 @@ from typing import Any
 
 from attrs import define
 
-from benchmarks.harness.history import History, Order
 from benchmarks.harness.workload import SKUS
-from benchmarks.peers.api import Load, Promises, Ship, Work, calling
+from benchmarks.peers.api import Load, Promises, Work, calling
 from benchmarks.peers.programs import (
     HOST,
     Program,
@@ -45,19 +44,6 @@ class Running:
         publish = self.stream.publish
         return calling(lambda _, sku: publish(f"stock.{sku}", b"-1", timeout=10), callers, SKUS)
 
-    @asynccontextmanager
-    async def shipping(self, callers: int) -> AsyncIterator[Ship]:
-        """Append one-line orders as messages. The key is the message id, and nothing is checked."""
-
-        async def append(_: int, order: Order) -> bool:
-            (sku,) = order.skus
-            headers = {"Nats-Msg-Id": order.key} if order.key else None
-            body = b"-1" + order.reference.encode()
-            await self.stream.publish(f"stock.{sku}", body, timeout=10, headers=headers)
-            return True
-
-        yield append
-
 
 class JetStream:
     name = "jetstream"
@@ -77,10 +63,7 @@ class JetStream:
         return missing_dependency(["nats-server"], ["nats"])
 
     @asynccontextmanager
-    async def start(
-        self, directory: Path, history: History | None = None
-    ) -> AsyncIterator[Running]:
-        """Start three servers. The stream is always empty, which favors JetStream."""
+    async def start(self, directory: Path) -> AsyncIterator[Running]:
         import nats
 
         ports = free_ports(6)

@@ -6,8 +6,6 @@ The points of each curve are measured in interleaved rounds, with 64 callers.
 from __future__ import annotations
 
 import argparse
-import json
-import sys
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
@@ -15,7 +13,6 @@ from random import Random
 from tempfile import TemporaryDirectory
 from typing import Any, TypeAlias
 
-import anyio
 from attrs import asdict, evolve, fields, frozen
 
 from benchmarks.harness import load, workload
@@ -26,7 +23,7 @@ from distinv.testing.processes import ServerProcesses
 
 CALLERS = 64
 COMPARED = ("per_s", "servers_us")
-Point: TypeAlias = int | float | str
+Point: TypeAlias = int
 RoundsByPoint: TypeAlias = dict[Point, list[load.Round]]
 
 
@@ -65,11 +62,10 @@ class Curve:
         )
         print(f"{'':>12}{data['rate']:>28}{'p50 ms':>20}{'p99 ms':>20}{'server µs':>22}")
         for row in data["rows"]:
-            point = row["point"] if isinstance(row["point"], str) else f"{row['point']:,}"
             rate, p50, p99, cost = (
                 show_figures(row[name]) for name in ("per_s", "p50_ms", "p99_ms", "servers_us")
             )
-            print(f"{point:>12}{rate:>28}{p50:>20}{p99:>20}{cost:>22}")
+            print(f"{row['point']:>12,}{rate:>28}{p50:>20}{p99:>20}{cost:>22}")
 
 
 def summarize(rounds: Sequence[load.Round]) -> dict[str, Any]:
@@ -125,7 +121,7 @@ async def by_servers(options: argparse.Namespace, points: Sequence[Point]) -> Ro
 
 
 async def by_loss(options: argparse.Namespace, points: Sequence[Point]) -> RoundsByPoint:
-    return await on_fresh_clusters(options, points, lambda percent: {"loss": float(percent) / 100})
+    return await on_fresh_clusters(options, points, lambda percent: {"loss": percent / 100})
 
 
 async def by_lines(options: argparse.Namespace, points: Sequence[Point]) -> RoundsByPoint:
@@ -145,9 +141,9 @@ async def by_lines(options: argparse.Namespace, points: Sequence[Point]) -> Roun
         await load.stock_up(inventory)
         for _ in range(options.curve_rounds):
             for point in points:
-                work = order_of(int(point))
+                work = order_of(point)
                 done = await load.run_round(servers, [inventory], work, CALLERS, options.seconds)
-                rounds[point].append(evolve(done, per_s=done.per_s * int(point)))
+                rounds[point].append(evolve(done, per_s=done.per_s * point))
     return rounds
 
 
@@ -171,30 +167,12 @@ async def by_skus(options: argparse.Namespace, points: Sequence[Point]) -> Round
         clusters = {}
         for point in points:
             clusters[point] = await stack.enter_async_context(cluster(options, 1))
-            await stock(clusters[point][1], int(point))
+            await stock(clusters[point][1], point)
         for _ in range(options.curve_rounds):
             for point, (servers, inventory) in clusters.items():
-                work = receiving(int(point))
+                work = receiving(point)
                 done = await load.run_round(servers, [inventory], work, CALLERS, options.seconds)
                 rounds[point].append(done)
-    return rounds
-
-
-async def by_backend(options: argparse.Namespace, points: Sequence[Point]) -> RoundsByPoint:
-    """Measure each backend in a subprocess, so that servers and callers both use it."""
-    rounds: RoundsByPoint = {point: [] for point in points}
-    for _ in range(options.curve_rounds):
-        for point in points:
-            command = [
-                *(sys.executable, "-m", "benchmarks", "updates", "--json", "--rounds", "1"),
-                *("--callers", str(CALLERS), "--seconds", str(options.seconds)),
-                *("--backend", str(point), "--wait", "0"),
-            ]
-            await options.load_check.wait()
-            done = await anyio.run_process(command, stderr=None)
-            row = json.loads(done.stdout.splitlines()[-1])["rates"][0]
-            names = [field.name for field in fields(load.Round)]
-            rounds[point].append(load.Round(**{name: row[name]["median"] for name in names}))
     return rounds
 
 
@@ -204,5 +182,3 @@ SKUS = Curve(
     "skus", "number of SKUs", (1_000, 10_000, 100_000, 1_000_000), (1_000, 50_000), by_skus
 )
 LOSS = Curve("loss", "packet loss (%)", (0, 1, 5, 10, 20), (0, 10, 20), by_loss)
-BACKENDS = Curve("backends", "event loop", ("asyncio", "trio"), ("asyncio", "trio"), by_backend)
-CURVES = (SERVERS, LINES, SKUS, LOSS, BACKENDS)

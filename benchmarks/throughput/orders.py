@@ -29,7 +29,6 @@ from benchmarks.peers import STOCK_SYSTEMS
 from benchmarks.peers.api import (
     PeerFailed,
     Ship,
-    ShippingServers,
     StockServers,
     StockSystem,
     System,
@@ -46,8 +45,6 @@ class Workload:
     skus: int = len(SKUS)
     """Number of SKUs from which the lines are chosen uniformly."""
     checkout: bool = False
-    keyed: bool = True
-    """Whether each order has a key and a reference."""
 
     def baskets(self) -> Sequence[tuple[str, ...]]:
         """Return the baskets, which are the same for every round and system."""
@@ -114,26 +111,21 @@ class Books:
             raise PeerFailed(f"{sum(served)} orders were shipped from {LAST_UNITS} units")
         self.shipped.update({SKUS[0]: LAST_UNITS, LAST: LAST_UNITS})
 
-    async def warm_up(self, servers: ShippingServers, seconds: float) -> None:
+    async def warm_up(self, servers: StockServers, seconds: float) -> None:
         """Send unmeasured orders for a third of a measurement, to fill the servers' caches."""
         await self._loop(servers, ONE_LINE, seconds / 3)
 
-    async def run(self, servers: ShippingServers, workload: Workload, seconds: float) -> Loop:
+    async def run(self, servers: StockServers, workload: Workload, seconds: float) -> Loop:
         loop = await self._loop(servers, workload, seconds)
         if loop is None:
             raise PeerFailed(f"no order was shipped within {seconds:g} s: {workload.name}")
         return loop
 
-    async def _loop(
-        self, servers: ShippingServers, workload: Workload, seconds: float
-    ) -> Loop | None:
+    async def _loop(self, servers: StockServers, workload: Workload, seconds: float) -> Loop | None:
         async with servers.shipping(workload.callers) as ship:
 
             async def order(caller: int, skus: tuple[str, ...]) -> None:
-                if workload.keyed:
-                    new = self.new_order(skus, checkout=workload.checkout)
-                else:
-                    new = Order(None, skus)
+                new = self.new_order(skus, checkout=workload.checkout)
                 if not await ship(caller, new):
                     raise PeerFailed("an order was rejected despite enough stock")
                 self.shipped.update(skus)
@@ -211,10 +203,6 @@ def show(found: dict[str, Any]) -> None:
     )
     if note := sync_delay.note(data):
         print(note)
-    show_rows(data)
-
-
-def show_rows(data: dict[str, Any]) -> None:
     print(
         f"Median (min-max) of {data['rounds']} interleaved rounds.\n"
         "server µs, caller µs: CPU time per order of all servers and of all callers.\n"

@@ -13,8 +13,8 @@ import pytest
 from benchmarks.__main__ import main, read_options
 from benchmarks.failures import gap
 from benchmarks.failures.gap_round import Failover, Round
-from benchmarks.harness import goals, ratios, report
-from benchmarks.parts import PARTS
+from benchmarks.harness import goals, report
+from benchmarks.parts import PARTS, REPORT
 from benchmarks.throughput import workers
 from distinv.config import Timing
 from distinv.testing.server_process import ServerFailed
@@ -38,30 +38,28 @@ def sample_results() -> dict[str, Any]:
         "settings": {"quick": True},
     }
     return {
-        "runs": dict.fromkeys(["gap", "lines", "loss"], run),
+        "runs": dict.fromkeys(["gap", "lines", "servers"], run),
         "failed": {"lines": "server-1 ended with status 1"},
         "write_gap_ms": {
             "kills": 3,
             "peers": {"distinv": gap.summarize(rounds)},
             "absent": {"etcd": "not installed"},
         },
-        "loss": {
-            "what": "packet loss (%)",
+        "servers": {
+            "what": "number of servers",
             "rate": "updates/s",
             "rounds": 1,
             "rows": [
                 {"point": point, "by_round": {"per_s": by_round}}
                 | {name: figures(by_round[1]) for name in names}
-                for point, by_round in ((0, [1_000, 500, 100]), (10, [400, 200, 90]))
+                for point, by_round in ((1, [1_000, 500, 100]), (3, [400, 200, 90]))
             ],
         },
     }
 
 
-def test_ratios_are_reported_only_for_benchmarks_that_ran() -> None:
-    assert dict(ratios.measured(sample_results())) == {
-        "Throughput: 10 % packet loss / no loss": {"median": 0.4, "min": 0.4, "max": 0.9}
-    }
+def test_every_part_of_the_report_has_a_title() -> None:
+    assert list(report.TITLES) == list(REPORT)
 
 
 def test_report_writes_markdown_and_json(tmp_path: Path) -> None:
@@ -70,11 +68,10 @@ def test_report_writes_markdown_and_json(tmp_path: Path) -> None:
     assert str(folder) in said
     assert json.loads((folder / "report.json").read_text()) == sample_results()
     page = (folder / "report.md").read_text()
-    assert "| Throughput: 10 % packet loss / no loss | 0.40 (0.40-0.90) |" in page
     assert "160 (150-900)" in page
     assert "320 (300-1,800)" in page
     assert "skipped etcd: not installed" in page
-    assert "## Packet loss (`loss`)" in page
+    assert "## Cluster size (`servers`)" in page
     assert "lines FAILED: server-1 ended with status 1" in page
 
 
@@ -86,22 +83,22 @@ def test_rerun_replaces_only_the_parts_that_succeeded(
     report.write(old, tmp_path)
     run = old["runs"]["gap"] | {"date": "2026-02-02", "commit": "def5678"}
     new = {
-        "runs": dict.fromkeys(["lines", "gap", "calls"], run),
-        "failed": {"gap": "no leader", "calls": "no files"},
-        "lines": old["loss"],
+        "runs": dict.fromkeys(["lines", "gap", "sizing"], run),
+        "failed": {"gap": "no leader", "sizing": "no files"},
+        "lines": old["servers"],
     }
     report.write(new, tmp_path)
     stored = json.loads((tmp_path / "report.json").read_text())
     assert {name: run["commit"] for name, run in stored["runs"].items()} == {
         "gap": "abc1234",
         "lines": "def5678",
-        "loss": "abc1234",
-        "calls": "def5678",
+        "servers": "abc1234",
+        "sizing": "def5678",
     }
-    assert stored["failed"] == {"calls": "no files"}
+    assert stored["failed"] == {"sizing": "no files"}
     assert stored["write_gap_ms"] == old["write_gap_ms"]
     page = (tmp_path / "report.md").read_text()
-    assert "(`loss`)\n\nMeasured on 2026-01-01 at commit abc1234" in page
+    assert "(`servers`)\n\nMeasured on 2026-01-01 at commit abc1234" in page
     assert "(`lines`)\n\nMeasured on 2026-02-02 at commit def5678" in page
 
 
@@ -162,7 +159,7 @@ def test_plot_option_reproduces_the_same_plots(
     pytest.importorskip("matplotlib")
     report.write(sample_results(), tmp_path)
     drawn = {path.name: path.read_bytes() for path in tmp_path.glob("*.svg")}
-    assert drawn.keys() == {"gap.svg", "loss.svg"}
+    assert drawn.keys() == {"gap.svg", "servers.svg"}
     assert b"320 ms" in drawn["gap.svg"]
     assert "![gap](gap.svg)" in (tmp_path / "report.md").read_text()
     monkeypatch.setattr("sys.argv", ["benchmarks", "--plot", str(tmp_path / "report.json")])
@@ -212,6 +209,7 @@ def test_equal_timeouts_of_etcd_are_the_defaults_of_distinv() -> None:
         (["workers", "--baseline", "nowhere"], "expected a checkout of distinv"),
         (["gap", "--sync-ms", "2"], "--sync-ms applies only to the parts orders and workers"),
         (["workers", "--sync-ms", "-1"], "--sync-ms must be between"),
+        (["till", "--report", "results"], "--report applies only to the parts orders, workers"),
         (["--wait", "-1"], "--wait must not be negative"),
         (["gap", "--backend", "trio"], "the peers' clients require asyncio"),
     ],

@@ -9,6 +9,7 @@ from documents import DOCS, ROOT, table
 
 from benchmarks.failures import gap
 from benchmarks.harness.figures import show_figures
+from benchmarks.parts import REPORT
 from benchmarks.peers import PEERS, STOCK_SYSTEMS
 from benchmarks.peers.postgresql import SETTINGS
 from benchmarks.peers.redis_aof import RedisAof
@@ -29,6 +30,11 @@ def test_report_lists_every_peer_with_its_guarantees(
         for name, peer in (STOCK_SYSTEMS | PEERS).items()
         for promises in [peer.promises]
     ]
+
+
+def test_published_report_has_exactly_the_default_parts() -> None:
+    report = json.loads((DOCS / "benchmarks/report.json").read_text("utf-8"))
+    assert list(report["runs"]) == list(REPORT)
 
 
 def test_benchmarks_page_lists_every_postgresql_setting() -> None:
