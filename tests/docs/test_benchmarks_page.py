@@ -1,4 +1,4 @@
-"""Tests that the benchmarks page and report match the suite's peer descriptions and settings."""
+"""Tests that the READMEs and the report match the suite's peers, settings and figures."""
 
 from __future__ import annotations
 
@@ -37,10 +37,10 @@ def test_published_report_has_exactly_the_default_parts() -> None:
     assert list(report["runs"]) == list(REPORT)
 
 
-def test_benchmarks_page_lists_every_postgresql_setting() -> None:
+def test_benchmarks_readme_lists_every_postgresql_setting() -> None:
     documented = [
         tuple(row.values())
-        for row in table(DOCS / "run/benchmarks.md", ("Setting", "Value", "Reason"))
+        for row in table(ROOT / "benchmarks/README.md", ("Setting", "Value", "Reason"))
     ]
     assert documented == [
         (f"`{name}`", f"`{value}`", why) for name, (value, why) in SETTINGS.items()
