@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import json
+import re
 
 import pytest
 from documents import DOCS, ROOT, table
 
 from benchmarks.failures import gap
 from benchmarks.harness.figures import show_figures
+from benchmarks.harness.history import LINES
 from benchmarks.parts import REPORT
 from benchmarks.peers import PEERS, STOCK_SYSTEMS
 from benchmarks.peers.postgresql import SETTINGS
@@ -54,12 +56,22 @@ def test_readme_repeats_the_figures_of_both_reports() -> None:
         report = json.loads((DOCS / folder / "report.json").read_text("utf-8"))
         results = {(each["what"], each["peer"]): each for each in report["workers"]["rows"]}
         for row in rows:
-            what = row["calls per second"]
+            what = re.sub(r" of \d+ lines?", "", row["calls per second"])
             expected = show_figures(results[what, "distinv"]["per_s"])
             if not what.startswith("LiveStock"):
                 ratio = results[what, "postgresql-early"]["times_per_s"]
                 expected += f", ratio {show_figures(ratio)}"
             assert row[disk] == expected
+
+
+def test_readme_states_the_size_of_each_order() -> None:
+    labels = [
+        row["calls per second"] for row in table(ROOT / "README.md", ("calls per second", *DISKS))
+    ]
+    for label in labels:
+        if label.startswith("orders"):
+            size = f"{LINES} lines" if "worker" in label else "1 line"
+            assert label.startswith(f"orders of {size},")
 
 
 def test_readme_repeats_every_failover_pause() -> None:
