@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from random import Random
 
-from distinv.config import Timing
+from distinv.config import SECOND, Timing
 
 DOUBLINGS_MAX = 3
 _REPAIR_ROUND_TRIPS = 16
 """Round trips for which TCP may deliver nothing, after it has overrun the buffer of a slow line."""
+_EARLY_PROBE_PAUSE_US = SECOND
+"""Minimum time between two early probes, so that slow responses cause little further traffic."""
 
 
 def grace_us(timing: Timing, round_trip_us: int = 0) -> int:
@@ -73,10 +75,13 @@ class SilenceDetector:
         """
         self.timeout_us = timing.client_silence_us
         """Time to wait for a silent server before giving up on it."""
+        self.round_trip_us = 0
+        """The shortest round trip to the current server, or 0 if it is unknown."""
         self._timing = timing
         self._interval_us = timing.client_ping_us
         self._pinged_at = 0
         self._probed = False
+        self._probed_early_at = -_EARLY_PROBE_PAUSE_US
         self._doublings = 0
 
     def was_busy(self) -> None:
@@ -116,13 +121,28 @@ class SilenceDetector:
     def probes(self, since: int, now: int) -> bool:
         """Return whether to check that a silent server's port is still open.
 
-        The port is checked only once each time the server goes silent.
+        The port is checked once after two ping intervals, and possibly once before the first ping.
         """
+        early_at = self._early_probe_at(since)
+        is_due_early = early_at is not None and now >= early_at
+        if is_due_early:
+            self._probed_early_at = now
         if now - since < 2 * self._timing.client_ping_us:
             self._probed = False
-            return False
+            return is_due_early
         first, self._probed = not self._probed, True
         return first
+
+    def _early_probe_at(self, since: int) -> int | None:
+        """Return the time of the early probe, or None if the server is busy or far away.
+
+        By default, this is just after the 50 ms in which a long turn gives a sign of life.
+        """
+        ping_us = self._timing.client_ping_us
+        wait_us = self.round_trip_us + ping_us * 3 // 5
+        if self._doublings or wait_us >= ping_us:
+            return None
+        return max(since + wait_us, self._probed_early_at + _EARLY_PROBE_PAUSE_US)
 
     def has_timed_out(self, since: int, now: int) -> bool:
         return now - since >= self.timeout_us
@@ -145,6 +165,9 @@ class SilenceDetector:
     def due_at(self, since: int) -> int:
         """Return the time of the next ping, probe or timeout."""
         first = min(self._ping_at(since), since + self.timeout_us)
+        early_at = self._early_probe_at(since)
+        if early_at is not None:
+            first = min(first, early_at)
         return first if self._probed else min(first, since + 2 * self._timing.client_ping_us)
 
 

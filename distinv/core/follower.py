@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any
 
+from distinv.config import SECOND
 from distinv.core.events import FetchSnapshot, Probe, ReadFailed, ReadReady, Send
 from distinv.core.quorum import has_readable_voters
 from distinv.core.replica import Replica
@@ -29,6 +30,8 @@ from distinv.wire.messages import (
 
 _PRIORITY_LEVELS = 4
 """A server gains priority each time it postpones its campaign, up to this many times."""
+_EARLY_PROBE_PAUSE_US = SECOND
+"""Minimum time between two early probes, because heartbeats on a busy line are often late."""
 
 
 class Follower:
@@ -54,6 +57,7 @@ class Follower:
         if node.leader is None:
             self._schedule_campaign(grace_us)
         self._probe_at = 0
+        self._probed_early_at = -_EARLY_PROBE_PAUSE_US
         self._promise_pending = node.promise_write_id > node.durability.durable_write_id
         """Whether this server is still writing a promise to disk before sending it."""
 
@@ -305,10 +309,21 @@ class Follower:
         read = self.reads.deadline(node.timing.read_round_us)
         assert heard is not None, "the follower has never received a message from its leader"
         at = max(self._probe_at, heard + node.timing.probe_after_us)
+        early_at = self._early_probe_at(heard)
+        if early_at is not None:
+            at = min(at, early_at)
         suspect_at = node.detector.deadline()
         if suspect_at is not None and suspect_at < at:
             at = suspect_at
         return at if read is None or at < read else read
+
+    def _early_probe_at(self, heard: int) -> int | None:
+        """Return when to probe the leader's port after one missed heartbeat, or None for never."""
+        timing = self._node.timing
+        wait_us = max(timing.heartbeat_us * 6 // 5, timing.probe_after_us // 2)
+        if wait_us >= timing.probe_after_us or not self._votes():
+            return None
+        return max(heard + wait_us, self._probed_early_at + _EARLY_PROBE_PAUSE_US)
 
     @property
     def _campaign_at(self) -> int:
@@ -352,13 +367,23 @@ class Follower:
         if deadline is not None and node.now >= deadline:
             self._suspect(node.leader, heard or 0)
             return
-        if heard is not None and node.now >= max(
-            self._probe_at, heard + node.timing.probe_after_us
-        ):
-            self._probe_at = node.now + node.timing.retry_us
-            node.emit(Probe(node.leader))
-            node.postpone_backlog()
+        assert heard is not None
+        self._probe_if_due(heard)
         self._request_read_index()
+
+    def _probe_if_due(self, heard: int) -> None:
+        node = self._node
+        early_at = self._early_probe_at(heard)
+        is_due_early = early_at is not None and node.now >= early_at
+        if is_due_early:
+            self._probed_early_at = node.now
+        if node.now >= max(self._probe_at, heard + node.timing.probe_after_us):
+            self._probe_at = node.now + node.timing.retry_us
+            node.emit(Probe(self._leader()))
+            node.postpone_backlog()
+        elif is_due_early:
+            # The backlog goes on, since otherwise each late heartbeat would delay the readers.
+            node.emit(Probe(self._leader()))
 
     def _suspect(self, leader: Any, heard: int) -> None:
         """Stop following a leader that is late or gone, and call an election."""

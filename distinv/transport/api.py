@@ -28,6 +28,8 @@ if TYPE_CHECKING:
 Address: TypeAlias = tuple[str, int]
 Datagram: TypeAlias = tuple[bytes, Address]
 """A received payload and its source address."""
+PORT_PROBE = b"\0"
+"""A payload for `Transport.probe`. The receiver ignores it, and does not count it as dropped."""
 
 
 class Transport(Protocol):

@@ -26,7 +26,7 @@ from distinv._util.hosts import format_address
 from distinv.config import SECOND, Network
 from distinv.errors import ConfigError
 from distinv.transport.addresses import EVERYWHERE, explain_bind_error, host_to_bind, ipv6_host_of
-from distinv.transport.api import Address, Datagram, TransportContext
+from distinv.transport.api import PORT_PROBE, Address, Datagram, TransportContext
 from distinv.transport.buffers import Receiver, fit_datagrams, request_buffer
 from distinv.transport.group_socket import GroupSocket, join, set_multicast_interface
 from distinv.transport.ipv6_socket import Ipv6Socket
@@ -45,8 +45,6 @@ from distinv.transport.sockets import (
 
 LOGGER = logging.getLogger("distinv.transport")
 
-_PROBE = b"\0"
-"""The probe's payload. It is shorter than any valid datagram, so a receiver drops it at once."""
 _SO_SNDBUFFORCE = 32
 _SO_RCVBUFFORCE = 33
 
@@ -162,7 +160,7 @@ class UdpTransport:
                 prefer_stable_source(connected)
                 connected.connect(to_sockaddr(connected, address))
                 for _ in range(self._network.probe_tries):
-                    connected.send(_PROBE)
+                    connected.send(PORT_PROBE)
                     with anyio.move_on_after(self._network.probe_wait_us / SECOND):
                         await anyio.wait_readable(connected)
                         connected.recv(1)

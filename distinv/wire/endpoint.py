@@ -20,7 +20,7 @@ from distinv.config import Limits, Timing
 from distinv.credentials import Claims
 from distinv.entry import NodeId
 from distinv.errors import BadDatagram, ConfigError
-from distinv.transport.api import Address
+from distinv.transport.api import PORT_PROBE, Address
 from distinv.wire.events import (
     EndpointEvent,
     Incoming,
@@ -157,6 +157,8 @@ class Endpoint:
         stats.received_bytes += len(data)
         try:
             if data[2:3] != _VERSION_BYTE:
+                if data == PORT_PROBE:
+                    return []
                 self._notices.reject_version_untrusted(data, address, now)
             header = parse_header_untrusted(data)
             if header.flags & WRONG_KEY:

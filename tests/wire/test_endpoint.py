@@ -8,6 +8,7 @@ from lossy_network import CLEAN, SECOND, Faults, Host, Network, both_connected, 
 
 from distinv.config import Limits, Timing
 from distinv.errors import ConfigError
+from distinv.transport.api import PORT_PROBE
 from distinv.wire.events import LinkReset, Notice
 from distinv.wire.frame import HEADER_BYTES, Ack, Announce, Data, Unordered, parse_chunks_untrusted
 from distinv.wire.seal import KeySeal, PlainSeal
@@ -393,6 +394,7 @@ def test_corrupt_and_replayed_datagrams_are_counted(seal: PlainSeal | KeySeal) -
     b.on_datagram(data, a.address)
     b.on_datagram(data[:-1] + bytes([data[-1] ^ 1]), a.address)
     b.on_datagram(b"noise", a.address)
+    b.on_datagram(PORT_PROBE, a.address)  # This is no sign of a fault.
     assert b.bodies == [b"once"]
     reason = "checksum" if isinstance(seal, PlainSeal) else "seal"
     assert b.endpoint.dropped == {"replay": 1, reason: 1, "datagram length": 1}

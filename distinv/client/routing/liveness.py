@@ -79,6 +79,7 @@ class ServerWatch:
         quiet_since = self.quiet_since(current)
         if quiet_since is None:
             return True
+        self.silence.round_trip_us = self._endpoint.round_trip_to(current)
         if self.silence.probes(quiet_since, now):
             server = self._table.get(current)
             if server is not None and (address := self.address_of(server)) is not None:

@@ -46,10 +46,36 @@ SILENCE = [(100, "ping"), (150, "ping"), (200, "probe"), (200, "ping"), (250, "p
 SILENCE += [(300, "leave")]
 
 
-def test_silent_server_is_pinged_repeatedly_probed_once_and_then_left() -> None:
+def test_silent_server_is_pinged_and_probed_and_then_left() -> None:
     detector = SilenceDetector(TIMING)
     detector.start(START)
-    assert run_silence(detector, START) == SILENCE
+    assert run_silence(detector, START) == [(60, "probe"), *SILENCE]
+
+
+def test_port_is_probed_early_at_most_once_a_second() -> None:
+    detector = SilenceDetector(TIMING)
+    probed_ms = []
+    for start_ms in range(0, 2_500, 100):
+        since = START + start_ms * 1_000
+        detector.start(since)
+        if detector.probes(since, since + 60_000):
+            probed_ms.append(start_ms)
+        detector.answered()
+    assert probed_ms == [0, 1_000, 2_000]
+
+
+def test_early_probe_waits_for_the_round_trip_and_spares_a_distant_server() -> None:
+    for round_trip_us, first_event in (20_000, (80, "probe")), (150_000, (100, "ping")):
+        detector = SilenceDetector(TIMING)
+        detector.round_trip_us = round_trip_us
+        detector.start(START)
+        assert run_silence(detector, START)[0] == first_event
+
+
+def test_early_probe_follows_a_longer_ping_interval() -> None:
+    detector = SilenceDetector(Timing(client_ping_us=1_000_000, client_silence_us=3_000_000))
+    detector.start(START)
+    assert run_silence(detector, START)[0] == (600, "probe")
 
 
 def test_message_from_the_server_restarts_the_whole_schedule() -> None:

@@ -265,7 +265,8 @@ def test_router_runs_the_timers_of_the_dialer() -> None:
 def test_silent_server_is_pinged_then_probed_and_then_left(rig) -> None:
     rig.is_awaiting = True
     rig.endpoint.links[1] = ELSEWHERE
-    assert rig.changes_at(2 * PING, rig.router.watch.probes) == ([], [ELSEWHERE])
+    for probe_at in 60 * MS, 2 * PING:
+        assert rig.changes_at(probe_at, rig.router.watch.probes) == ([], [ELSEWHERE])
     assert rig.changes_at(SILENCE, rig.current) == (1, None)
     assert rig.pings()[:4] == [(time * MS, 1) for time in (100, 150, 200, 250)]
     assert (rig.told(), rig.router.watch.probes()) == (["silent"], [])

@@ -78,6 +78,45 @@ def test_refused_connection_matters_only_for_the_leader() -> None:
     assert not follower.node.hears_leader()
 
 
+def probes_while_silent(cluster: CoreCluster, server: int, silent_ms: int) -> int:
+    """Count a server's probes while the leader's messages stop, from its next heartbeat on."""
+    detector = cluster[server].node.detector
+    heard = detector.last_heard
+    assert cluster.run(2_000, until=lambda: detector.last_heard != heard)
+    cluster[server].probes.clear()
+    held = cluster.hold(lambda message: True)
+    cluster.run(silent_ms)
+    cluster.release(held)
+    return len(cluster[server].probes)
+
+
+def idle_cluster(**options) -> CoreCluster:
+    cluster = CoreCluster(**options)
+    cluster.elect(1)
+    cluster.settle()
+    cluster.run(1_500)
+    return cluster
+
+
+def test_port_is_probed_after_one_missed_heartbeat_at_most_once_a_second() -> None:
+    cluster = idle_cluster()
+    assert probes_while_silent(cluster, 3, 55) == 0
+    assert [probes_while_silent(cluster, 3, 70) for _ in range(3)] == [1, 0, 0]
+    assert probes_while_silent(cluster, 3, 130) == 1
+    cluster.run(1_000)
+    assert probes_while_silent(cluster, 3, 130) == 2
+    assert cluster.leader is cluster[1]
+
+
+def test_learner_does_not_probe_early() -> None:
+    assert probes_while_silent(idle_cluster(learners=1), 4, 110) == 0
+
+
+def test_longer_heartbeats_cause_no_probes() -> None:
+    cluster = idle_cluster(timing=Timing(heartbeat_us=100 * MS))
+    assert probes_while_silent(cluster, 3, 110) == 0
+
+
 def test_local_lateness_lengthens_the_timeout_temporarily() -> None:
     each, health = detector()
     last = hear_every(each, TIMING.heartbeat_us)

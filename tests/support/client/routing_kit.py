@@ -60,6 +60,9 @@ class RecordingEndpoint:
     def connected(self, peer):
         return peer in self.links
 
+    def round_trip_to(self, peer):
+        return 0
+
     def address_of(self, peer):
         return self.links.get(peer)
 
