@@ -29,6 +29,8 @@ CASES = {
     "commits stall": ({"distinv_commit_stall_seconds": "0+60"}, ["CommitsStalled"]),
     "a namesake serves": ({"distinv_namesake": 1}, ["Namesake"]),
     "a copy has stopped": ({"distinv_copy_age_seconds": "0+60"}, ["CopyBehind"]),
+    "a credential expires": ({"distinv_credential_remaining_seconds": 9}, ["CredentialExpires"]),
+    "a credential has months left": ({"distinv_credential_remaining_seconds": 10**7}, []),
     "a copy keeps up": ({"distinv_copy_age_seconds": 6}, []),
     "one server misses a copy's age": ({"distinv_copy_age_seconds": [0, 900, 900]}, ["CopyBehind"]),
     "one server overstates a copy's age": ({"distinv_copy_age_seconds": [1, 6, 900]}, []),
