@@ -77,6 +77,8 @@ class SilenceDetector:
         """Time to wait for a silent server before giving up on it."""
         self.round_trip_us = 0
         """The shortest round trip to the current server, or 0 if it is unknown."""
+        self.is_urgent = True
+        """Whether the server owes a prompt response, unlike during a long poll."""
         self._timing = timing
         self._interval_us = timing.client_ping_us
         self._pinged_at = 0
@@ -134,13 +136,13 @@ class SilenceDetector:
         return first
 
     def _early_probe_at(self, since: int) -> int | None:
-        """Return the time of the early probe, or None if the server is busy or far away.
+        """Return the time of the early probe, or None if a longer silence is normal.
 
         By default, this is just after the 50 ms in which a long turn gives a sign of life.
         """
         ping_us = self._timing.client_ping_us
         wait_us = self.round_trip_us + ping_us * 3 // 5
-        if self._doublings or wait_us >= ping_us:
+        if not self.is_urgent or self._doublings or wait_us >= ping_us:
             return None
         return max(since + wait_us, self._probed_early_at + _EARLY_PROBE_PAUSE_US)
 

@@ -285,6 +285,13 @@ def test_silence_is_timed_anew_after_a_message_a_pause_or_a_reply(rig, event) ->
     assert rig.changes_at(PING + SILENCE, rig.current) == (1, None)
 
 
+def test_long_poll_causes_no_early_probe(rig) -> None:
+    rig.endpoint.links[1] = ELSEWHERE
+    rig.router.update(rig.now, awaiting_reply=True, grace_us=PING)
+    assert rig.router.watch.check(1, rig.now + 2 * PING)
+    assert rig.router.watch.probes() == []
+
+
 def test_next_server_gets_the_full_timeout(rig) -> None:
     rig.is_awaiting = True
     rig.run(2 * PING)
