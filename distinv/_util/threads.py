@@ -17,6 +17,7 @@ import threading
 from collections.abc import Callable, Collection, Iterator
 from contextlib import ExitStack, contextmanager
 from importlib import import_module
+from types import ModuleType
 from typing import Any, Protocol
 
 _QUICK_LOOKUP_S = 0.1
@@ -156,9 +157,14 @@ def new_signal() -> Signal:
     return _GreenletSignal() if uses_gevent() else _ThreadSignal()
 
 
+def signal_past_eventlet() -> Signal:
+    """Return a signal that a native thread can set. Its `wait` blocks all green threads."""
+    return _ThreadSignal(import_module("eventlet.patcher").original("_thread"))
+
+
 class _ThreadSignal:
-    def __init__(self) -> None:
-        self._lock = _thread.allocate_lock()
+    def __init__(self, threads: ModuleType = _thread) -> None:
+        self._lock = threads.allocate_lock()
         self._lock.acquire()
 
     def set(self) -> None:

@@ -234,7 +234,7 @@ from distinv._util.threads import uses_green_library
 assert not uses_green_library()
 
 eventlet.monkey_patch()
-assert_refused(early.ship)
+list(eventlet.GreenPool().imap(early.ship, [{"MUG": 1}] * 10))
 early.close()
 assert_refused(connect(backend="trio").ship)
 with connect() as client:
@@ -253,4 +253,4 @@ with connect() as client:
 def test_blocking_client_sells_under_eventlet_or_refuses_before_sending(server: str) -> None:
     subprocess.run([sys.executable, "-c", _UNDER_EVENTLET, server], timeout=60, check=True)
     with sync.InventoryClient("shop", servers=[server]) as client:
-        assert client.available("MUG") == 100 - 16
+        assert client.available("MUG") == 100 - 26
