@@ -38,7 +38,7 @@ def _install_stand_in(config: pytest.Config) -> None:
     if config.getini("distinv_stand_in") and not config.pluginmanager.has_plugin(name):
         from distinv.testing.stand_in import StandIn
 
-        stand_in = StandIn()
+        stand_in = StandIn(config)
         stand_in.install()
         config.add_cleanup(stand_in.uninstall)
         config.pluginmanager.register(stand_in, name)

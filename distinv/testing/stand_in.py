@@ -6,6 +6,8 @@ An application creates its clients at import time, and hands them to other objec
 Every client, whether blocking or partitioned, opens its sockets through `InventoryClient._open`.
 That method refuses unless the client belongs to a test cluster. A blocking client never gets that
 far, because it borrows the connection of the current test's `distinv_inventory`.
+
+A till's journal and an embedded server would reach the real cluster too, so they are also guarded.
 """
 
 from __future__ import annotations
@@ -13,6 +15,8 @@ from __future__ import annotations
 from collections.abc import Generator
 from contextlib import AsyncExitStack
 from functools import wraps
+from pathlib import Path
+from tempfile import gettempdir
 from typing import Any
 from weakref import WeakKeyDictionary, WeakSet
 
@@ -22,9 +26,11 @@ from distinv.api.backend import backend_of
 from distinv.api.watching import Watch
 from distinv.client.client import InventoryClient
 from distinv.errors import ConfigError
+from distinv.runtime.cluster import Cluster
 from distinv.sync import client as blocking
 from distinv.sync.client import LiveStock, ThreadBackend
 from distinv.testing.processes import ServerProcesses
+from distinv.till.journal_file import JournalFile, JournalOwner
 from distinv.transport.faulty import FaultyFactory
 from distinv.transport.memory import MemoryNetwork
 
@@ -41,12 +47,21 @@ _WRONG_FIXTURE = (
     f"{_CAUSE}. Your fixture `distinv_inventory` must return the blocking client of a test "
     "cluster, such as `MemoryCluster(1).blocking_client()`"
 )
+_REAL_SERVER = (
+    "the pytest setting distinv_stand_in keeps this server of {name!r} from joining real servers. "
+    "Use a test cluster instead, such as the fixture `distinv_cluster`"
+)
+_REAL_JOURNAL = (
+    "the pytest setting distinv_stand_in keeps this till from the journal {path}, whose sales "
+    "could reach real servers later. Give the till a temporary journal, as in `tmp_path`"
+)
 
 
 class StandIn:
     """A pytest plugin. Its patches last from `install` until pytest ends."""
 
-    def __init__(self) -> None:
+    def __init__(self, config: pytest.Config) -> None:
+        self._config = config
         self._patches = pytest.MonkeyPatch()
         self._inventories: list[object] = []
         """The values of the fixtures named `distinv_inventory` that are set up, innermost last."""
@@ -71,6 +86,8 @@ class StandIn:
     def install(self) -> None:
         self._recognize_test_clusters()
         self._guard_opening()
+        self._guard_servers()
+        self._guard_journals()
         self._redirect_blocking_clients()
 
     def uninstall(self) -> None:
@@ -109,6 +126,38 @@ class StandIn:
             return await open_client(client, stack)
 
         self._patches.setattr(InventoryClient, "_open", open_test_client)
+
+    def _guard_servers(self) -> None:
+        init_server = Cluster.__init__
+
+        @wraps(init_server)
+        def init_test_server(server: Cluster, name: str, **options: Any) -> None:
+            factories = options.get("transport"), options.get("discovery")
+            if not any(map(_is_in_memory, factories)) and name not in self._test_cluster_names:
+                raise ConfigError(_REAL_SERVER.format(name=name))
+            init_server(server, name, **options)
+
+        self._patches.setattr(Cluster, "__init__", init_test_server)
+
+    def _guard_journals(self) -> None:
+        init_journal = JournalFile.__init__
+
+        def init_temporary_journal(file: JournalFile, path: str, owner: JournalOwner) -> None:
+            if not self._is_temporary(Path(path).resolve()):
+                raise ConfigError(_REAL_JOURNAL.format(path=path))
+            init_journal(file, path, owner)
+
+        self._patches.setattr(JournalFile, "__init__", init_temporary_journal)
+
+    def _is_temporary(self, path: Path) -> bool:
+        base = self._config.getoption("basetemp", None)
+        if base and path.is_relative_to(Path(base).resolve()):
+            return True
+        temporary = Path(gettempdir()).resolve()
+        project = self._config.rootpath.resolve()
+        if path.is_relative_to(project) and not temporary.is_relative_to(project):
+            return False  # The project itself may lie in the temporary directory.
+        return path.is_relative_to(temporary)
 
     def _redirect_blocking_clients(self) -> None:
         connection = ThreadBackend.connection

@@ -39,8 +39,8 @@ import anyio
 import pytest
 
 import shop
-from distinv import ConfigError, InventoryStore
-from distinv.sync import InventoryClient
+from distinv import Cluster, ConfigError, InventoryStore
+from distinv.sync import InventoryClient, Till
 from distinv.testing import MemoryCluster, ServerProcesses
 
 
@@ -73,6 +73,19 @@ def test_other_kinds_of_client_are_refused(distinv_inventory):
         anyio.run(put_item)
     with pytest.raises(ConfigError, match="distinv_cluster.client"):
         shop.partitioned.put_item("MUG")
+
+
+def test_till_needs_a_temporary_journal(distinv_inventory, tmp_path):
+    with pytest.raises(ConfigError, match="temporary journal"):
+        with Till(shop.inventory, "till-1", journal="till.db") as till:
+            till.sell("1", {"MUG": 1})
+    with Till(shop.inventory, "till-1", journal=tmp_path / "till.db") as till:
+        till.sell("1", {"MUG": 1})
+
+
+def test_embedded_server_is_refused(tmp_path):
+    with pytest.raises(ConfigError, match="from joining real servers"):
+        Cluster("shop", data_dir=tmp_path)
 
 
 def test_test_clusters_keep_their_own_inventories(distinv_inventory):
@@ -132,7 +145,7 @@ def real_items(real):
 
 def test_no_client_of_the_application_reaches_the_real_server(tmp_path, real):
     done = run_tests(tmp_path, real, "distinv_stand_in = true", TESTS)
-    assert "8 passed" in done.stdout, done.stdout + done.stderr
+    assert "10 passed" in done.stdout, done.stdout + done.stderr
     assert real_items(real) == []
 
 
