@@ -33,6 +33,7 @@ def run(monkeypatch, run_in_virtual_time):
         return results
 
     monkeypatch.setitem(PARTS, "part", SimpleNamespace(measure=two_turns, show=lambda _: None))
+    monkeypatch.setitem(report.TITLES, "part", "A part")
     return run
 
 
