@@ -405,7 +405,7 @@ class Router:
                 self.watch.urgent_since = None
             elif self.watch.urgent_since is None:
                 self.watch.urgent_since = now
-            silence.is_urgent = self.watch.urgent_since is not None
+            silence.is_urgent = not grace_us and not self.leaderless
         elif silence.pending_since is not None:
             silence.answered()
         if not self._calls.open:

@@ -95,8 +95,9 @@ def test_new_leader_does_not_make_a_learner_count_a_dead_voter() -> None:
     shop = ReadinessCluster(4)
     shop.open(3)
     (learner,) = [server for server in shop.servers if not votes(server)]
+    crashed = learner.engine.node.leader
     shop.leader.crash()
-    shop.until(lambda: learner.engine.node.leader is None)
+    shop.until(lambda: learner.engine.node.leader != crashed)
     shop.watch(5 * SECOND)
     assert shop.unready() == [learner]
 
