@@ -174,7 +174,7 @@ def _success_headers(operation: Operation) -> dict[str, Any]:
         names.append(WARNING_HEADER)
     if operation.name in ("put_location", "execute", "reserve", "backorder", "commit"):
         names.append(WARNING_HEADER)
-    if operation.name in ("put_checkout", "list_checkouts"):
+    if operation.name in ("put_checkout", "list_checkouts", "reverse"):
         names.append(WARNING_HEADER)
     return _headers(*names)
 
