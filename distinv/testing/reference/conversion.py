@@ -62,11 +62,11 @@ def _plain_text(text: str) -> str | None:
 def _plain_error(error: DistinvError) -> Row:
     """Return an error's code and attributes.
 
-    The model predicts neither the message nor the values from which the message is formatted.
+    The model predicts neither the message and its notes, nor the values in them.
     """
     row = {"code": error.code}
     for name, value in vars(error).items():
-        if name.lstrip("_") not in ("reason", "obstacles"):
+        if name.lstrip("_") not in ("reason", "obstacles") and name != "__notes__":
             row[name] = plain(value)
     return row
 

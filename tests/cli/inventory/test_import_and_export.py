@@ -55,10 +55,13 @@ def test_import_format_defaults_to_the_file_extension(shop: CommandLine, write: 
 @pytest.mark.slow
 def test_import_dry_run_shows_what_would_change(shop: CommandLine, write: Write) -> None:
     stocked(shop, "imp-4")
+    stocked(shop, "imp-unlisted")
     file = write("count.csv", "Code,Stock,Price", "imp-4,7,1.20", "imp-5,3,2.00", "imp-6,,0.10")
     tried = shop("import", file, "--kind", "set", "--dry-run")
     assert tried.status == 0
-    assert tried.out.splitlines() == [
+    unlisted, *lines = tried.out.splitlines()
+    assert unlisted.startswith("note: these items have no quantity in the list, and keep their")
+    assert lines == [
         "note: ignored 1 line without a quantity (see line 4)",
         "columns: Code as sku, Stock as on_hand",
         "unused columns: Price",

@@ -241,6 +241,7 @@ async def test_page_hides_stock_without_the_read_right(shop):
 async def test_page_links_work_when_mounted(shop):
     shop.app = Starlette(routes=[Mount("/stock", shop.app)])
     links = re.findall(r'(?:href|src|action)="(/.*?)"', await shop.text("/stock/"))
+    links.remove("/stock/ui/backup")  # This form is sent with POST.
     assert {(await shop.get(link)).status for link in links} == {200}
 
 
