@@ -26,7 +26,7 @@ class Leftover(NamedTuple):
 
     seq: int
     reason: str
-    """What stays, why, and what to do about it."""
+    """A message that names the change, the cause and the remedy."""
 
 
 def new_key() -> str:
