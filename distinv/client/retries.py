@@ -144,7 +144,9 @@ class SilenceDetector:
         wait_us = self.round_trip_us + ping_us * 3 // 5
         if not self.is_urgent or self._doublings or wait_us >= ping_us:
             return None
-        return max(since + wait_us, self._probed_early_at + _EARLY_PROBE_PAUSE_US)
+        at = max(since + wait_us, self._probed_early_at + _EARLY_PROBE_PAUSE_US)
+        # A later probe could still be running when the regular one is due, and would replace it.
+        return at if at < since + ping_us else None
 
     def has_timed_out(self, since: int, now: int) -> bool:
         return now - since >= self.timeout_us

@@ -72,6 +72,14 @@ def test_early_probe_waits_for_the_round_trip_and_spares_a_distant_server() -> N
         assert run_silence(detector, START)[0] == first_event
 
 
+def test_deferred_early_probe_never_overlaps_the_regular_one() -> None:
+    detector = SilenceDetector(TIMING)
+    detector.start(START)
+    assert detector.probes(START, START + 60_000)
+    detector.start(START + 880_000)  # The next early probe is allowed 180 ms later.
+    assert run_silence(detector, START + 880_000) == SILENCE
+
+
 def test_early_probe_follows_a_longer_ping_interval() -> None:
     detector = SilenceDetector(Timing(client_ping_us=1_000_000, client_silence_us=3_000_000))
     detector.start(START)
