@@ -36,8 +36,9 @@ DIRECTORIES = {
 
 
 def recipe(heading: str) -> str:
-    manual = (ROOT / "docs/run/deployment.md").read_text()
-    section = manual.split(f"### {heading}\n")[1].split("\n### ")[0]
+    page = "deployment.md" if heading == "systemd" else "kubernetes.md"
+    manual = (ROOT / "docs/run" / page).read_text()
+    section = manual.split(f"## {heading}\n")[1].split("\n##")[0]
     blocks = re.findall(r"```\w+\n(.*?)```", section.split("To restore a backup")[1], re.DOTALL)
     text = re.sub(r"(?m)^ *# ", "", "".join(blocks))
     return text.replace("/opt/distinv/bin/", "").replace("/var/lib/distinv", "volumes/machine")

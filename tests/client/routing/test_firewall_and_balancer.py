@@ -19,7 +19,7 @@ from distinv.testing.server_process import wait_until
 from distinv.testing.torture.faults.namespaces import Namespaces
 from distinv.testing.torture.faults.privileges import NotPermitted
 
-MANUAL = Path(__file__).parents[3] / "docs" / "run/deployment.md"
+MANUAL = Path(__file__).parents[3] / "docs" / "run/network.md"
 NFT = shutil.which("nft") or shutil.which("nft", path="/usr/sbin")
 NGINX = shutil.which("nginx") or shutil.which("nginx", path="/usr/sbin")
 STREAM = Path(NGINX or "/").resolve().parent.parent / "lib/nginx/modules/ngx_stream_module.so"
