@@ -63,7 +63,7 @@ K = TypeVar("K")
 T = TypeVar("T")
 _Begun: TypeAlias = tuple[Call[T], int, Future[Completion], Attempt | None, int]
 """A submitted command, as the tuple (call, id, future, attempt, deadline). The attempt is None
-without an idempotency key.
+without an idempotency key. A plain tuple is cheaper to build than a class with named fields.
 """
 
 _TIMEOUT_US_MAX = 10 * 365 * 24 * 3600 * SECOND
@@ -143,32 +143,44 @@ class ClientBackend(Backend):
         return await self.end(await self.begin(call, timeout, trace))
 
     async def begin(self, call: Call[T], timeout: Timeout, trace: bytes = b"") -> _Begun[T]:
-        key, attempts = call.idempotency_key, self.attempts
+        """Submit a command, and return the value with which `end` waits for its result.
+
+        If the command cannot be submitted, but an earlier attempt with its idempotency key may have
+        been applied, the error becomes OutcomeUnknown.
+        """
+        key = call.idempotency_key
         try:
             driver = self.require_driver()
         except DistinvError as error:
-            if (checked := attempts.checked(key, error)) is error:
-                raise
-            raise checked from error
-        body, now = call.encode(), monotonic_us()
-        deadline = now + (self.timeout_us if timeout is None else span_us(timeout))
-        attempt = attempts.register(Attempt(attempts, key)) if key else None
-        starter = self.watch_starter
-        try:
-            if starter.unstarted or starter.waiting_commands:
-                await self._wait_for_watches(attempt, deadline)
-                now = monotonic_us()
-            # The key is withheld from the session, so that OutcomeUnknown carries the session and
-            # number of this attempt.
-            id = driver.session.submit(body, now, deadline, None, trace)
-        except DistinvError as error:
-            reported = error if attempt is None else attempts.end(attempt, error) or error
-            if isinstance(error, Overloaded):
-                await yield_to_io()
+            reported = self.attempts.checked(key, error)
             if reported is error:
                 raise
             raise reported from error
-        return call, id, driver.track(id, now, attempt), attempt, deadline
+
+        body = call.encode()
+        now = monotonic_us()
+        timeout_us = self.timeout_us if timeout is None else span_us(timeout)
+        deadline = now + timeout_us
+        attempt = self.attempts.register(Attempt(self.attempts, key)) if key else None
+        try:
+            # A watch that was created before this command must start first, or it would miss it.
+            if self.watch_starter.unstarted or self.watch_starter.waiting_commands:
+                await self._wait_for_watches(attempt, deadline)
+                now = monotonic_us()
+            # The session gets None instead of the key, so that OutcomeUnknown carries the session
+            # and number of this attempt.
+            call_id = driver.session.submit(body, now, deadline, None, trace)
+        except DistinvError as error:
+            reported = error
+            if attempt is not None:
+                reported = self.attempts.end(attempt, error) or error
+            if isinstance(error, Overloaded):
+                await yield_to_io()  # Otherwise a caller that retries at once starves the client.
+            if reported is error:
+                raise
+            raise reported from error
+        future = driver.track(call_id, now, attempt)
+        return call, call_id, future, attempt, deadline
 
     async def _wait_for_watches(self, attempt: Attempt | None, deadline: int) -> None:
         try:

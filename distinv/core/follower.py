@@ -158,13 +158,9 @@ class Follower:
         self._round = max(self._round, message.round)
         previous = message.previous
         if not log.holds(previous):
-            if self._contradicts([previous]):
-                return
-            conflict = log.position(previous.index) is not None
-            guess = log.guess_match(previous.index - conflict, previous.ballot)
-            # Committed entries are in the log of every later leader.
-            matches = max(guess, min(node.commit, previous.index))
-            node.send(self._leader(), AppendMismatch(message.ballot, previous.index, matches))
+            if not self._contradicts([previous]):
+                hint = self._last_possible_match(previous)
+                node.send(self._leader(), AppendMismatch(message.ballot, previous.index, hint))
             return
         entries = message.entries
         if entries and (
@@ -193,6 +189,19 @@ class Follower:
             self._ack_due = True
         else:
             self._acknowledge()
+
+    def _last_possible_match(self, missing: Position) -> int:
+        """Return the highest index at which the local log may match the leader's log.
+
+        `missing` is a position in the leader's log that the local log does not hold.
+        """
+        node = self._node
+        highest = missing.index
+        if node.log.position(missing.index) is not None:
+            highest -= 1  # The local log has a different entry at that index.
+        guess = node.log.guess_match(highest, missing.ballot)
+        # Committed entries are in the log of every later leader.
+        return max(guess, min(node.commit, missing.index))
 
     def _contradicts(self, positions: Iterable[Position]) -> bool:
         """Return whether the leader's entries conflict with locally committed entries. If they do,

@@ -260,7 +260,7 @@ class KeyIndex(HashIndex):
         self.tiers = 1 + max(0, last.bit_length() - 1 - FIRST_TIER_BITS) // TIER_BITS
         """Number of tiers that may have entries."""
         # Unlike a bytearray, an anonymous mapping takes no memory until it is written.
-        self._filter = mmap.mmap(-1, 1 << _FILTER_BITS - 3, access=mmap.ACCESS_COPY)
+        self._filter = mmap.mmap(-1, (1 << _FILTER_BITS) // 8, access=mmap.ACCESS_COPY)
         self._cold_bytes = len(self._filter) if last else 0
         self._filter[: self._cold_bytes] = b"\xff" * self._cold_bytes
         self.new: dict[str, bytes] = {}
@@ -273,7 +273,7 @@ class KeyIndex(HashIndex):
         for key in keys:
             self.new[key] = digest = _hash(key, size)
             bit = _from_bytes(digest) >> _FILTER_SHIFT
-            if bits[bit >> 3] >> (bit & 7) & 1:
+            if bits[bit >> 3] & (1 << (bit & 7)):
                 doubtful.append(digest)
         if doubtful:
             self._drop_known(doubtful)
@@ -297,9 +297,9 @@ class KeyIndex(HashIndex):
         self.unlogged.append(entry)
 
     def _put(self, entry: bytes) -> None:
-        bit = _from_bytes(entry) >> _FILTER_SHIFT + 8 * SEQ_BYTES
+        bit = _from_bytes(entry) >> _ENTRY_FILTER_SHIFT
         self._filter[bit >> 3] |= 1 << (bit & 7)
-        self._buffer[bit >> _FILTER_BITS - FIRST_TIER_BITS] += entry
+        self._buffer[bit >> (_FILTER_BITS - FIRST_TIER_BITS)] += entry
 
     def refresh_filter(self, step: int) -> None:
         """Rebuild the part of the filter that is due at this step."""
@@ -314,18 +314,29 @@ class KeyIndex(HashIndex):
             self._cold_bytes -= width
             self._rebuild_filter(self._cold_bytes, width)
 
-    def _rebuild_filter(self, start: int, width: int) -> None:
+    def _rebuild_filter(self, first_byte: int, byte_count: int) -> None:
+        """Recompute a range of the filter's bytes from the entries in memory and in the table."""
+        end_byte = first_byte + byte_count
+        # The number of a bit is the start of a hash, so these bytes cover one range of hashes.
+        lowest_hash = (8 * first_byte) << _FILTER_SHIFT
+        highest_hash = ((8 * end_byte) << _FILTER_SHIFT) - 1
+        entries = self._entries_between(lowest_hash, highest_hash)
+
         bits = self._filter
-        hashes = (start << 3 + _FILTER_SHIFT), (start + width << 3 + _FILTER_SHIFT) - 1
-        low, high = [each >> _layout(0)[1] for each in hashes]
-        packed = self._buffer[low : high + 1]
-        for first, shift in map(_layout, range(self.tiers)):
-            bounds = [(first + (each >> shift),) for each in hashes]
-            packed += [row[1] for row in self._database.key_index.scan(*bounds)]
-        bits[start : start + width] = bytes(width)
-        for entry in self._unpack(b"".join(packed)):
-            bit = _from_bytes(entry) >> _FILTER_SHIFT + 8 * SEQ_BYTES
+        bits[first_byte:end_byte] = bytes(byte_count)
+        for entry in self._unpack(entries):
+            bit = _from_bytes(entry) >> _ENTRY_FILTER_SHIFT
             bits[bit >> 3] |= 1 << (bit & 7)
+
+    def _entries_between(self, lowest_hash: int, highest_hash: int) -> bytes:
+        """Return the packed entries of all buckets that overlap a range of hashes."""
+        _, shift = _layout(0)  # The buffer has the same buckets as the first tier.
+        packed = self._buffer[lowest_hash >> shift : (highest_hash >> shift) + 1]
+        for first_bucket, shift in map(_layout, range(self.tiers)):
+            low = first_bucket + (lowest_hash >> shift)
+            high = first_bucket + (highest_hash >> shift)
+            packed += [entries for _, entries in self._database.key_index.scan((low,), (high,))]
+        return b"".join(packed)
 
     def _stored(
         self, digest: bytes, first: int, last: int, reverse: bool = False
@@ -384,6 +395,9 @@ class KeyIndex(HashIndex):
 
 
 _FILTER_SHIFT = 8 * KeyIndex.HASH_BYTES - _FILTER_BITS
+"""The shift that turns a hash into the number of its bit in the filter."""
+_ENTRY_FILTER_SHIFT = _FILTER_SHIFT + 8 * SEQ_BYTES
+"""The same for an entry, which has a seq after its hash."""
 
 
 def _layout(tier: int) -> tuple[int, int]:

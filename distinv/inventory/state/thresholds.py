@@ -94,6 +94,7 @@ class ThresholdTable:
         return cell.available
 
     def _sum(self, cell: ThresholdCell, enough: int | None) -> None:
+        """Cache an item's available units. The sum may stop as soon as it exceeds `enough`."""
         cell.available = self._sellable(cell.sku, enough)
         cell.is_exact = enough is None or cell.available <= enough
         cell.generation = self._generation
@@ -112,33 +113,49 @@ class ThresholdTable:
     def take_signals(self, protocol: int) -> list[tuple[Kind, ThresholdRow]]:
         """Return the signals that the current command has raised, ordered by SKU."""
         raised: list[tuple[Kind, ThresholdRow]] = []
-        crossed, self.crossed = self.crossed, {}
-        for sku, cell in sorted(crossed.items()):
-            gain, cell.gain = cell.gain, 0
-            if cell.needs_check:
-                cell.needs_check = False
-                self.dirty[sku] = cell
-                if cell.reorder_point < 0:
-                    continue
-            elif protocol >= Since.TRUSTED_SIGNALS and keeps_signals(cell.signals, gain):
+        crossed = self.crossed
+        self.crossed = {}
+        for _, cell in sorted(crossed.items()):
+            if not self._take_check(cell, protocol):
                 continue
-            if cell.generation != self._generation:
-                self._sum(cell, cell.reorder_point)
-            elif cell.available <= cell.reorder_point and not cell.is_exact:
-                self._sum(cell, None)  # Another lower bound might last for only one sale.
-            signals = signals_of(cell.available, cell.reorder_point)
+            signals = self._current_signals(cell)
             if signals != cell.signals:
                 raised += self._set_signals(cell, signals)
         return raised
 
+    def _take_check(self, cell: ThresholdCell, protocol: int) -> bool:
+        """Return whether the command may have changed an item's signals, and reset its changes."""
+        gain = cell.gain
+        cell.gain = 0
+        if cell.needs_check:
+            cell.needs_check = False
+            self.dirty[cell.sku] = cell
+            return cell.reorder_point >= 0  # A removed reorder point raises no signals.
+        if protocol < Since.TRUSTED_SIGNALS:
+            return True  # These protocols check every item that moved, and a replay must agree.
+        return not keeps_signals(cell.signals, gain)
+
+    def _current_signals(self, cell: ThresholdCell) -> int:
+        """Return the signals that hold for an item, reading as few of its levels as possible."""
+        is_stale = cell.generation != self._generation
+        if is_stale:
+            self._sum(cell, enough=cell.reorder_point)
+        elif not cell.is_exact and cell.available <= cell.reorder_point:
+            # The lower bound no longer proves that there is enough stock. Read all levels, because
+            # another lower bound might last for only one sale.
+            self._sum(cell, enough=None)
+        return signals_of(cell.available, cell.reorder_point)
+
     def _set_signals(self, cell: ThresholdCell, signals: int) -> list[tuple[Kind, ThresholdRow]]:
         """Store an item's new signals, and return those to report."""
+        started = signals & ~cell.signals
+        ended = cell.signals & ~signals
         kinds = []
-        if signals & LOW > cell.signals & LOW:
+        if started & LOW:
             kinds.append(Kind.LOW_STOCK)
-        if signals & OUT > cell.signals & OUT:
+        if started & OUT:
             kinds.append(Kind.OUT_OF_STOCK)
-        if signals & OUT < cell.signals & OUT:
+        if ended & OUT:
             kinds.append(Kind.BACK_IN_STOCK)
         cell.signals = signals
         self.dirty[cell.sku] = cell
