@@ -34,7 +34,7 @@ async def main(data_dir: str, expect: int, election: str | None) -> None:
         if sys.platform != "win32":  # On Windows, Ctrl-C raises KeyboardInterrupt instead.
             tasks.start_soon(stop_on_signal, cluster)
         await cluster.serve()
-        tasks.cancel_scope.cancel()
+        tasks.cancel_scope.cancel()  # Otherwise `stop_on_signal` would wait forever.
 
 
 if __name__ == "__main__":

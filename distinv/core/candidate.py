@@ -57,6 +57,10 @@ class Candidate:
     def __init__(
         self, node: Replica, ordered_by: Ballot = NO_BALLOT, above: Ballot = NO_BALLOT
     ) -> None:
+        """Set up a campaign for a ballot that is higher than `above`.
+
+        In a leadership transfer, `ordered_by` is the ballot of the leader that requested it.
+        """
         self._node = node
         self.reads = node.read_index_requests
         self._ordered_by = ordered_by
@@ -74,22 +78,30 @@ class Candidate:
         self._renews_until = 0
         """Time until which a former leader may send heartbeats while it writes its promise."""
         self._number = node.random.randrange(1 << 32)
+        """Random id of this pre-vote, which the replies echo."""
         self._granted: list[NodeId] = [node.self_id]
         self._denied: list[NodeId] = []
         self._highest = max(node.promised, above)
+        """The highest ballot seen so far, which the new ballot must exceed."""
         self.ballot = NO_BALLOT
         self._prepare_write_id = 0
         self._asked: list[NodeId] = []
+        """The voters that are sent `Prepare`."""
         self._promises: dict[NodeId, Promise] = {}
         self._target: Position | None = None
+        """End of the most up-to-date log among the promises, up to which entries are pulled."""
         self._sources: list[NodeId] = []
+        """The servers whose logs end at `_target`. Entries are pulled from the first one."""
         self._try_after = node.log.last.index
+        """Index of the local entry after which the next `Pull` requests entries."""
 
     def start(self, skip_pre_vote: bool) -> None:
         node = self._node
-        if skip_pre_vote and self._ordered_by == NO_BALLOT:
+        was_leader = skip_pre_vote and self._ordered_by == NO_BALLOT
+        if was_leader:  # See `_heartbeat_ballot`.
             self._heartbeat_at = node.now + node.timing.heartbeat_us
-            self._renews_until = node.now + node.with_writes_us(0, 2)
+            self._renews_until = node.now + node.with_writes_us(0, writes=2)
+        # A sole voter is a quorum already, and has no other server to ask.
         if skip_pre_vote or is_quorum(node.sets, self._granted):
             self._prepare()
         else:
@@ -118,6 +130,7 @@ class Candidate:
             if is_quorum(self._node.sets, self._granted):
                 self._prepare()
         elif source not in self._granted:
+            # The voter has denied the pre-vote, but may soon notice the leader's failure too.
             if self._node.now + self._denied_retry_us < self._retry_at:
                 self._retry_at = self._node.now + self._denied_retry_us
                 self._denied_retry_us *= 2
@@ -174,6 +187,7 @@ class Candidate:
         )
 
     def on_persisted(self, log_grew: bool) -> None:
+        """Count this server's own promise once it is durable, and start the campaign timeout."""
         node = self._node
         if (
             self._stage is Stage.PREPARE
@@ -224,15 +238,18 @@ class Candidate:
         same entry, by both index and ballot.
         """
         committed = [
-            (each.index, each.ballot)
+            (voter_set.index, voter_set.ballot)
             for other in self._promises.values()
-            for each in other.voters
-            if each.committed
+            for voter_set in other.voters
+            if voter_set.committed
         ]
-        known = [
-            at for at, each in enumerate(promise.voters) if (each.index, each.ballot) in committed
+        committed_offsets = [
+            offset
+            for offset, voter_set in enumerate(promise.voters)
+            if (voter_set.index, voter_set.ballot) in committed
         ]
-        return sets_in_play(promise.voters[known[-1] if known else 0 :])
+        latest_committed = max(committed_offsets, default=0)
+        return sets_in_play(promise.voters[latest_committed:])
 
     def _on_prepare_rejected(self, source: NodeId, rejection: PrepareRejected) -> None:
         if self._stage is not Stage.PREPARE or rejection.ballot != self.ballot:
@@ -248,6 +265,11 @@ class Candidate:
     # --- synchronize --------------------------------------------------------------------------
 
     def _synchronize(self, source: NodeId, target: Position) -> None:
+        """Start pulling entries from `source`, whose log ends at `target`.
+
+        A candidate that is far behind forfeits instead: it gives up, and asks `source` to lead. It
+        does so only once, so that it still catches up if `source` does not become the leader.
+        """
         node = self._node
         missing = target.index - node.log.last_index
         if missing > node.limits.catch_up_max_entries and not node.campaigns.forfeited:
@@ -291,7 +313,7 @@ class Candidate:
         node, target = self._node, self._target
         if self._stage is not Stage.SYNCHRONIZE or reply.ballot != self.ballot or target is None:
             return
-        if not reply.held:
+        if not reply.held:  # The source no longer has the target entry.
             if source in self._sources:
                 self._sources.remove(source)
             if self._sources:
@@ -301,7 +323,8 @@ class Candidate:
             return
         if reply.after != node.log.position(self._try_after):
             return  # This is the reply to an earlier request.
-        if not reply.entries and reply.base > self._try_after:
+        is_compacted = not reply.entries and reply.base > self._try_after
+        if is_compacted:
             # A snapshot can take minutes, so ask the source to lead. Fetch one in case it cannot.
             node.send(source, NominateHint(node.election_adapter.label))
             node.emit(FetchSnapshot(source))
@@ -363,11 +386,12 @@ class Candidate:
         node = self._node
         node.log_message(f"election abandoned: {reason}", node.campaigns.log_level)
         node.campaigns.failed += 1
-        backoff = node.timing.campaign_backoff_us << min(node.campaigns.failed, 4)
-        pause_us = node.random.randrange(backoff)
+        doublings = min(node.campaigns.failed, 4)
+        backoff_us = node.timing.campaign_backoff_us << doublings
+        pause_us = node.random.randrange(backoff_us)
         if self._stage is not Stage.PRE_VOTE:
             node.campaigns.quiet_until = node.now + pause_us
-        node.become_follower(None, node.leader_ballot, pause_us)
+        node.become_follower(None, node.leader_ballot, grace_us=pause_us)
 
     def read(self, request_id: int) -> None:
         self._node.emit(ReadFailed((request_id,), "no_leader"))
@@ -379,6 +403,7 @@ class Candidate:
         return min(times)
 
     def discount_pause(self, late_us: int) -> None:
+        """Postpone the timeout after a pause of this process, so that replies can be read first."""
         self._give_up_at = max(self._give_up_at, self._node.campaigns.late_until)
 
     def on_time(self) -> None:
@@ -412,8 +437,9 @@ class Candidate:
         """
         if self._stage is Stage.SYNCHRONIZE:
             return self.ballot
-        renews = self._heartbeat_at < self._renews_until and not self._promised_durably()
-        return self._node.leader_ballot if renews else None
+        # Only a former leader sets `_renews_until`.
+        uses_old_ballot = self._heartbeat_at < self._renews_until and not self._promised_durably()
+        return self._node.leader_ballot if uses_old_ballot else None
 
     def _promised_durably(self) -> bool:
         return self._node.durability.durable_write_id >= self._prepare_write_id
@@ -422,7 +448,7 @@ class Candidate:
         node = self._node
         self._heartbeat_at = node.now + node.timing.heartbeat_us
         for peer in node.other_voters():
-            node.send(peer, Heartbeat(ballot, node.commit, node.log.last_index, 0))
+            node.send(peer, Heartbeat(ballot, node.commit, node.log.last_index, round=0))
 
     def end_turn(self) -> None:
         pass

@@ -47,16 +47,20 @@ class Follower:
         """
         self.leader_commit = 0
         self._heartbeat_commit = -1
+        """The commit index in the previous heartbeat, or -1 before the first heartbeat."""
         self._awaited_index = 0
         """The leader's last index if its commits have stalled, and otherwise 0."""
         self._round = 0
+        """The leader's latest heartbeat round, which every acknowledgement echoes."""
         self._ack_due = False
+        """Whether an `AppendAck` must be sent once more entries are durable."""
         wait_us = grace_us + timing.suspect_floor_us
         self._suspect_at = node.now + wait_us + node.random.randrange(timing.suspect_floor_us)
         """Time of the next call for an election, while there is no leader."""
         if node.leader is None:
             self._schedule_campaign(grace_us)
         self._probe_at = 0
+        """Earliest time for the next regular probe of a silent leader's port."""
         self._probed_early_at = -_EARLY_PROBE_PAUSE_US
         self._promise_pending = node.promise_write_id > node.durability.durable_write_id
         """Whether this server is still writing a promise to disk before sending it."""
@@ -68,9 +72,10 @@ class Follower:
         because a nominated server must store its own promise before it contacts other servers.
         """
         node = self._node
-        span = node.timing.watchdog_us << min(node.campaigns.failed, 2)
-        first_us = node.with_writes_us(node.timing.watchdog_us, 1)
-        return start + first_us + node.random.randrange(span)
+        doublings = min(node.campaigns.failed, 2)
+        jitter_max_us = node.timing.watchdog_us << doublings
+        wait_min_us = node.with_writes_us(node.timing.watchdog_us, writes=1)
+        return start + wait_min_us + node.random.randrange(jitter_max_us)
 
     def _schedule_campaign(self, grace_us: int) -> None:
         """Schedule a fallback campaign, in case the election plugin produces no leader.
@@ -85,17 +90,21 @@ class Follower:
             node.campaigns.waited_for = 0
         else:
             node.campaigns.waited_for += 1
-            span = node.timing.suspect_floor_us >> min(node.campaigns.waited_for, _PRIORITY_LEVELS)
-            soon = node.now + grace_us + span + node.random.randrange(span)
-            campaign_at = min(campaign_at, max(node.campaigns.campaign_at, soon))
+            halvings = min(node.campaigns.waited_for, _PRIORITY_LEVELS)
+            delay_us = node.timing.suspect_floor_us >> halvings
+            earliest_at = node.now + grace_us + delay_us + node.random.randrange(delay_us)
+            # The campaign that is already scheduled is postponed no further than necessary.
+            postponed_at = max(node.campaigns.campaign_at, earliest_at)
+            campaign_at = min(campaign_at, postponed_at)
         node.campaigns.campaign_at = campaign_at
 
     def call_election(self) -> None:
         """Call an election immediately, because there is no leader to wait for."""
         node = self._node
         self._suspect_at = node.now
-        # The watchdog may have expired during the bootstrap, and would overrule the election.
-        earliest = node.now + node.with_writes_us(node.timing.watchdog_us, 1)
+        # The fallback campaign may have become due during the bootstrap, and would overrule the
+        # election.
+        earliest = node.now + node.with_writes_us(node.timing.watchdog_us, writes=1)
         node.campaigns.campaign_at = max(self._campaign_at, earliest)
 
     # --- messages from the leader -------------------------------------------------------------
@@ -115,7 +124,8 @@ class Follower:
 
     def on_heartbeat(self, message: Heartbeat) -> None:
         self._round = max(self._round, message.round)
-        is_stalled = message.commit == self._heartbeat_commit < message.last_index
+        is_commit_unchanged = message.commit == self._heartbeat_commit
+        is_stalled = is_commit_unchanged and message.commit < message.last_index
         self._awaited_index = message.last_index if is_stalled else 0
         self._heartbeat_commit = message.commit
         self._learn_commit(message.commit)
@@ -154,6 +164,7 @@ class Follower:
         return Send(self._leader(), ack)
 
     def on_append(self, message: Append) -> None:
+        """Verify and store the leader's entries, and acknowledge them once they are durable."""
         node, log = self._node, self._node.log
         self._round = max(self._round, message.round)
         previous = message.previous
@@ -173,11 +184,12 @@ class Follower:
                 "error",
             )
             return
-        late = bool(entries) and entries[0].index <= node.commit
-        if late and self._contradicts(entry.position for entry in entries):
+        overlaps_committed = bool(entries) and entries[0].index <= node.commit
+        if overlaps_committed and self._contradicts(entry.position for entry in entries):
             return
         node.adopt(entries)
         if entries and log.last_index < self._awaited_index:
+            # The leader's commits have stalled, so receiving entries comes before applying them.
             node.postpone_backlog()
         if log.last.ballot == message.ballot:
             node.campaigns.campaign_at = None  # The election has produced a working leader.
@@ -186,7 +198,7 @@ class Follower:
         self.verified = max(verified, previous.index + len(entries))
         self._learn_commit(message.commit)
         if node.durability.durable_index < self.verified:
-            self._ack_due = True
+            self._ack_due = True  # `on_persisted` sends the acknowledgement.
         else:
             self._acknowledge()
 
@@ -221,16 +233,19 @@ class Follower:
     def _acknowledged(self) -> int:
         """Return the highest index that is both durable *and* verified (invariant 6)."""
         verified, durable = self.verified, self._node.durability.durable_index
-        return verified if verified < durable else durable
+        return verified if verified < durable else durable  # This is `min` without a call.
 
     def _learn_commit(self, leader_commit: int) -> None:
+        """Follow the leader's commit index, as far as the local log is durable and verified."""
         if leader_commit > self.leader_commit:
             self.leader_commit = leader_commit
         node = self._node
+        # `advance_commit` also emits `Committed` for entries that were not durable before.
         if self.leader_commit > node.commit or node.commit > node.commit_emitted:
             node.advance_commit(min(self.leader_commit, self._acknowledged()))
 
     def _acknowledge(self) -> None:
+        """Send an `AppendAck` to the leader. In contrast, `acknowledge` answers a heartbeat."""
         node = self._node
         self._ack_due = False
         ack = AppendAck(
@@ -246,6 +261,7 @@ class Follower:
         if self._node.leader is None:
             self._extend_candidate_time()
             return
+        # There is no new commit index, but the known one may now cover more durable entries.
         self._learn_commit(0)
         if log_grew and self._ack_due:
             self._acknowledge()
@@ -299,7 +315,7 @@ class Follower:
         if message.ballot != node.leader_ballot:
             return
         served = self.reads.on_response(message.number, node.now)
-        if message.index < 0:
+        if message.index < 0:  # The sender has rejected the request.
             if served:
                 node.emit(ReadFailed(served, "no_leader"))
             return
@@ -310,21 +326,24 @@ class Follower:
     # --- time ---------------------------------------------------------------------------------
 
     def deadline(self) -> int | None:
-        """Return the next deadline. This is called only after bootstrap."""
+        """Return when to probe or suspect the leader, retry a read, or start an election.
+
+        This is called only after bootstrap.
+        """
         node = self._node
         if node.leader is None:
             return min(self._suspect_at, self._campaign_at) if self._votes() else None
-        heard = node.detector.last_heard
-        read = self.reads.deadline(node.timing.read_round_us)
-        assert heard is not None, "the follower has never received a message from its leader"
-        at = max(self._probe_at, heard + node.timing.probe_after_us)
-        early_at = self._early_probe_at(heard)
-        if early_at is not None:
-            at = min(at, early_at)
+        heard_at = node.detector.last_heard
+        read_retry_at = self.reads.deadline(node.timing.read_round_us)
+        assert heard_at is not None, "the follower has never received a message from its leader"
+        earliest = max(self._probe_at, heard_at + node.timing.probe_after_us)  # The regular probe.
+        early_probe_at = self._early_probe_at(heard_at)
+        if early_probe_at is not None:
+            earliest = min(earliest, early_probe_at)
         suspect_at = node.detector.deadline()
-        if suspect_at is not None and suspect_at < at:
-            at = suspect_at
-        return at if read is None or at < read else read
+        if suspect_at is not None and suspect_at < earliest:
+            earliest = suspect_at
+        return earliest if (read_retry_at is None or earliest < read_retry_at) else read_retry_at
 
     def _early_probe_at(self, heard: int) -> int | None:
         """Return when to probe the leader's port after one missed heartbeat, or None for never."""
@@ -381,6 +400,10 @@ class Follower:
         self._request_read_index()
 
     def _probe_if_due(self, heard: int) -> None:
+        """Probe the port of a leader that has been silent since the time `heard`.
+
+        A closed port shows that the leader's process is gone, without waiting for the timeout.
+        """
         node = self._node
         early_at = self._early_probe_at(heard)
         is_due_early = early_at is not None and node.now >= early_at

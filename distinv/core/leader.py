@@ -76,7 +76,9 @@ class Leader:
         """Whether the no-op is committed and applied, so that clients may be served."""
         self.leavers_known_at = 0
         """Time by which this leader should have received all pending requests to leave."""
-        self._noop_index = self._serve_from = node.log.last_index + 1
+        self._noop_index = node.log.last_index + 1
+        self._serve_from = self._noop_index
+        """Index that the store must have applied before clients are served."""
         self._peers: dict[NodeId, FollowerProgress] = {
             peer: FollowerProgress(
                 Mode.STREAM,
@@ -100,7 +102,9 @@ class Leader:
         """Time at which the queue stops waiting for a commit (see `pacing.py`)."""
         self.transfer = LeadershipTransfer(node, self)
         self._missing: tuple[NodeId, ...] = ()
-        self._clock_alarms = Throttle(10 * node.timing.max_clock_skew_us, 1)
+        """The followers that were unreachable at the last check."""
+        self._clock_alarms = Throttle(10 * node.timing.max_clock_skew_us, max_keys=1)
+        """Rate limit for the error about differing clocks."""
         self._clock_round = 0
         """The first heartbeat round after the last long pause of this process.
 
@@ -116,6 +120,7 @@ class Leader:
         self.gate = VersionGate(node, self)
         self._disk = LeaderDiskMonitor(node)
         self._since = node.now
+        """Time at which this server became the leader."""
 
     def start(self) -> None:
         """Append the leader's initial no-op entry.
@@ -159,8 +164,11 @@ class Leader:
         return bool(self._queue)
 
     def end_turn(self) -> None:
+        """Append the queued commands, and start a heartbeat round for the waiting reads."""
         node = self._node
         if self._queue and self.serving and node.durability.writing < WRITES_IN_FLIGHT_MAX:
+            # A busy leader waits briefly for its last entry to commit, so that more commands share
+            # the next entry (see `pacing.py`).
             if node.commit == node.log.last_index or node.now >= self.pacer.collect_until:
                 self._append_at = None
                 self._append_batches()
@@ -168,25 +176,30 @@ class Leader:
                 self._append_at = self.pacer.collect_until
                 node.on_earlier_deadline()
         if self._follower_reads or self.transferring:
-            self.pacer.release()
+            self.pacer.release()  # Followers need the entries that were held back from them.
         if self.reads.waiting and self.reads.next_round(node.now, node.timing.read_round_us):
             if self.reads.fastest is None:
                 self._send_heartbeats()
-            for peer in self.reads.fastest or ():
-                node.send(peer, self._heartbeat())
-            if len(node.voters) == 1:
+            else:
+                for peer in self.reads.fastest:
+                    node.send(peer, self._heartbeat())
+            if len(node.voters) == 1:  # A sole voter needs no response.
                 self._confirm_reads()
 
     def _append_batches(self) -> None:
+        """Append the queued commands, in as many entries as the batch limits require."""
         limits = self._node.limits
+        overhead_bytes = 64  # This estimates the fields that `_command_bytes` does not count.
         while self._queue and self.gate.may_append(EntryKind.COMMANDS):
-            size = taken = 0
+            size_bytes = 0
+            taken = 0
             for command in self._queue[: limits.batch_commands]:
-                size += 64 + _command_bytes(command)
-                if taken and size > limits.batch_bytes:
-                    break
+                size_bytes += overhead_bytes + _command_bytes(command)
+                if taken and size_bytes > limits.batch_bytes:
+                    break  # The first command is always taken, however large it is.
                 taken += 1
-            batch, self._queue = self._queue[:taken], self._queue[taken:]
+            batch = self._queue[:taken]
+            self._queue = self._queue[taken:]
             self._append(EntryKind.COMMANDS, encode_batch(batch), self._stamp())
 
     def _stamp(self) -> int:
@@ -231,7 +244,9 @@ class Leader:
         self._append(EntryKind.VOTERS, payload, self._stamp())
         for peer in node.other_voters():
             if peer not in self._peers:
-                self._peers[peer] = FollowerProgress(Mode.PROBE, node.now, node.now)
+                self._peers[peer] = FollowerProgress(
+                    Mode.PROBE, last_heard=node.now, progressed_at=node.now
+                )
         self.gate.refresh()
 
     def append_dissolved(self, successor: Successor) -> None:
@@ -261,6 +276,7 @@ class Leader:
         _MESSAGES[type(message)](self, source, message)
 
     def _on_ack(self, source: NodeId, ack: AppendAck | HeartbeatAck) -> None:
+        """Record a follower's progress, which may confirm reads and commit entries."""
         node = self._node
         progress = self._peers.get(source)
         if progress is None or ack.ballot != self.ballot:
@@ -270,7 +286,8 @@ class Leader:
                 f"{node.name_of(source)} acknowledged entries that were never sent", "error"
             )
             return
-        progress.last_heard, progress.in_ballot = node.now, True
+        progress.last_heard = node.now
+        progress.in_ballot = True
         if source in self._missing:
             self._check_reachability()
         if progress.joined_empty is None:
@@ -279,11 +296,15 @@ class Leader:
             progress.commit = ack.commit
             if self.changes.requests:
                 self.changes.on_commit()
-        # The first responses after a pause are read before `discount_pause` is called.
+
+        # A response that waited during a pause of this process has an outdated clock reading. The
+        # first such responses are read before `discount_pause` raises `_clock_round`.
         was_paused = node.now - self._next_check_at > node.timing.suspect_ceiling_us
         if ack.round >= self._clock_round and not was_paused:
             node.clocks.observe(source, ack.clock_us, node.now)
+
         if ack.round > progress.round:
+            # A follower cannot confirm a round that has not started yet.
             progress.round = min(ack.round, self.reads.round)
             self._confirm_reads()
         if ack.verified > progress.verified:
@@ -318,8 +339,8 @@ class Leader:
             self.gate.refresh()
         # A server stops abstaining only when it is promoted, or when a restart resets its link.
         # Any other such report is an old acknowledgement that arrived out of order.
-        late = progress.abstains and not self._node.is_voter(source)
-        if ack.abstains != progress.abstains and not late:
+        must_keep_abstaining = progress.abstains and not self._node.is_voter(source)
+        if ack.abstains != progress.abstains and not must_keep_abstaining:
             progress.abstains = ack.abstains
             self.changes.on_abstains(source)
         if progress.mode is Mode.PROBE:
@@ -334,7 +355,7 @@ class Leader:
         node = self._node
         if source not in self._peers and len(self._peers) < node.limits.servers_max:
             self._peers[source] = FollowerProgress(
-                Mode.PROBE, node.now, node.now, name=message.server_name
+                Mode.PROBE, last_heard=node.now, progressed_at=node.now, name=message.server_name
             )
             node.log_message(f"server {message.server_name} joined as a learner")
             self.gate.refresh()
@@ -352,9 +373,9 @@ class Leader:
         Nothing is committed until a quorum has stored this leader's no-op entry.
         """
         node = self._node
-        held = {peer: each.verified for peer, each in self._peers.items()}
-        held[node.self_id] = node.durability.durable_index
-        index = quorum_value(node.sets, held)
+        stored_up_to = {peer: progress.verified for peer, progress in self._peers.items()}
+        stored_up_to[node.self_id] = node.durability.durable_index
+        index = quorum_value(node.sets, stored_up_to)
         if index > node.commit and index >= self._noop_index:
             node.advance_commit(index)
             if self.changes.requests:
@@ -388,6 +409,10 @@ class Leader:
         self.reads.add(request_id, node.commit)
 
     def _confirm_reads(self) -> None:
+        """Release the reads whose heartbeat round a quorum has confirmed.
+
+        Negative ids belong to followers' `ReadIndex` requests, and the others to local reads.
+        """
         node = self._node
         rounds = {peer: each.round for peer, each in self._peers.items()}
         confirmed = self.reads.confirm(node.sets, rounds, node.self_id)
@@ -404,13 +429,12 @@ class Leader:
     def _on_read_index(self, source: NodeId, message: ReadIndex) -> None:
         node = self._node
         if not self.serving or len(self._follower_reads) >= node.limits.pending_reads:
-            node.send(source, ReadIndexReply(message.number, self.ballot, -1))
+            rejection = ReadIndexReply(message.number, self.ballot, index=-1)
+            node.send(source, rejection)
             return
         # Followers' `ReadIndex` requests share the queue with local reads, using negative ids.
-        request_id, self._next_follower_read_id = (
-            self._next_follower_read_id,
-            self._next_follower_read_id - 1,
-        )
+        request_id = self._next_follower_read_id
+        self._next_follower_read_id -= 1
         self._follower_reads[request_id] = (source, message.number)
         self.reads.add(request_id, node.commit)
 
@@ -472,7 +496,7 @@ class Leader:
         successor = self.transfer.successor
         if successor is not None and successor not in heard:
             # The successor does not respond to any leader until its own promise is durable.
-            timeout_us = node.with_writes_us(node.timing.quorum_us, 2)
+            timeout_us = node.with_writes_us(node.timing.quorum_us, writes=2)
             if node.now - self._peers[successor].last_heard <= timeout_us:
                 heard.append(successor)
         return is_quorum(node.sets, [node.self_id, *heard])
@@ -506,9 +530,10 @@ class Leader:
             node.log_message("lost contact with a quorum; stepping down", "warning")
             node.become_follower(None, self.ballot)
             return
-        if self._disk.is_too_slow({peer: each.verified for peer, each in self._peers.items()}):
+        verified = {peer: progress.verified for peer, progress in self._peers.items()}
+        if self._disk.is_too_slow(verified):
             node.log_message("a disk write is taking too long; stepping down", "error")
-            node.become_follower(None, self.ballot, node.timing.suspect_ceiling_us)
+            node.become_follower(None, self.ballot, grace_us=node.timing.suspect_ceiling_us)
             return
         if check_due and node.clocks.trusted(node.sets):
             # If the clock is distrusted later, log time continues from here and not from the last
@@ -528,15 +553,17 @@ class Leader:
         self.transfer.on_time()
 
     def _drop_silent_learners(self) -> None:
+        """Forget the followers without a vote that are silent or have been replaced."""
         node = self._node
-        limit = node.now - node.timing.link_idle_us
+        idle_cutoff = node.now - node.timing.link_idle_us
         silent = [
             peer
-            for peer, each in self._peers.items()
-            if each.last_heard < limit
-            or (each.abstains and not self.reaches(peer))
+            for peer, progress in self._peers.items()
+            if progress.last_heard < idle_cutoff
+            # A removed server that stops responding has left.
+            or (progress.abstains and not self.reaches(peer))
             or self.replacements.is_replaced(peer)
-        ]  # A removed server that stops responding has left.
+        ]
         for peer in silent:
             if not node.is_voter(peer):
                 del self._peers[peer]
@@ -568,23 +595,26 @@ class Leader:
         even higher ballot.
         """
         node = self._node
-        if message.leader not in (0, node.self_id):
+        knows_other_leader = message.leader not in (0, node.self_id)  # 0 means that none is known.
+        if knows_other_leader:
             node.log_message(
                 f"{node.name_of(NodeId(message.leader))} has become leader in a later term"
             )
             node.become_follower(None, self.ballot)
             return
-        recently = (
+        campaigned_recently = (
             node.last_reprepare is not None
             and node.now - node.last_reprepare < node.timing.suspect_floor_us
         )
-        if recently or self.transfer.ordered or source not in self._peers:
+        if campaigned_recently or self.transfer.ordered or source not in self._peers:
             return
         self._peers[source].rejects_ballot = True
         if self._may_defer_reprepare():
             return
         node.last_reprepare = node.now
-        above = min(message.promised, Ballot(self.ballot.term + TERM_JUMP_MAX - 1, 0))
+        # The candidate adds 1 to the term, and the voters reject a jump beyond `TERM_JUMP_MAX`.
+        ceiling = Ballot(self.ballot.term + TERM_JUMP_MAX - 1, 0)
+        above = min(message.promised, ceiling)
         node.become_candidate(f"{node.name_of(source)} has promised a later term", above=above)
 
     def _may_defer_reprepare(self) -> bool:
@@ -601,9 +631,8 @@ class Leader:
             if each.in_ballot and not each.rejects_ballot and self.reaches(peer)
         ]
         led_us = node.now - self._since
-        return led_us < node.with_writes_us(0, _MIN_TENURE_WRITES) and is_quorum(
-            node.sets, [node.self_id, *willing]
-        )
+        is_newly_elected = led_us < node.with_writes_us(0, writes=_MIN_TENURE_WRITES)
+        return is_newly_elected and is_quorum(node.sets, [node.self_id, *willing])
 
     @property
     def transferring(self) -> bool:

@@ -139,7 +139,8 @@ class Bully:
     # --- events from the core -----------------------------------------------------------------
 
     def on_suspect(self, leader: NodeId | None, now: int) -> Iterable[ElectionAction]:
-        had_leader, self._leader = self._leader is not None, None
+        had_leader = self._leader is not None
+        self._leader = None
         self._suspected = leader
         if self.phase is Phase.IDLE:
             return self._start(now)
@@ -171,9 +172,10 @@ class Bully:
         if self._deadline is None or now < self._deadline:
             return ()
         if self.phase is Phase.ASKING:
-            return self._win(now)
+            return self._win(now)  # No higher id has answered.
+        # The phase is ANSWERED or WAITING, so the election has produced no leader in time.
         if self._leader is not None:
-            self._become_idle()
+            self._become_idle()  # Only another server wanted the election.
             return ()
         return self._start(now)
 
@@ -190,7 +192,7 @@ class Bully:
             return self._on_call(source, message, now)
         if isinstance(message, Answer):
             self._on_answer(source, message, now)
-        elif source != self.self_id:
+        elif source != self.self_id:  # The only other message is COORDINATOR.
             self._on_coordinator(source, now)
         return ()
 
