@@ -121,10 +121,14 @@ class OpenCalls:
 
     def _first(self) -> OpenCall | None:
         """Return the call that expires first."""
-        deadlines, still_open = self._deadlines, self.open
+        deadlines = self._deadlines  # A heap of (deadline, id), which may include ended calls.
+        still_open = self.open
         while deadlines and deadlines[0][1] not in still_open:
             heappop(deadlines)
+        # Only the calls in the heap can expire before the oldest call.
         oldest = next(iter(still_open.values()), None)
-        if oldest is not None and deadlines and deadlines[0][0] < oldest.deadline:
-            return still_open[deadlines[0][1]]
+        if oldest is not None and deadlines:
+            deadline, call_id = deadlines[0]
+            if deadline < oldest.deadline:
+                return still_open[call_id]
         return oldest

@@ -33,13 +33,14 @@ class CatchUp:
     _reads: ReadRounds
 
     def on_append_ack(self, source: NodeId, progress: FollowerProgress, ack: AppendAck) -> None:
-        arrived = progress.mode is Mode.CATCH_UP and ack.verified > progress.sent
-        if progress.mode is not Mode.PROBE and not arrived:
+        """Continue a catch-up if the follower answers a probe, or has more than was sent to it."""
+        is_ahead_of_catch_up = progress.mode is Mode.CATCH_UP and ack.verified > progress.sent
+        if progress.mode is not Mode.PROBE and not is_ahead_of_catch_up:
             return
         node = self._node
         if ack.verified < node.log.last_index and node.is_delivering(source, node.now):
             # The backlog may hold the next entries. A probe arrives after it, and finds the rest.
-            if arrived:
+            if is_ahead_of_catch_up:
                 progress.enter(Mode.PROBE, node.now)
                 self._send_probe(source, progress)
             return

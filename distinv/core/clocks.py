@@ -59,16 +59,24 @@ class WallClock:
         `slept_us` is the total time for which the machine has been suspended. The monotonic clock
         stops during a suspension, so the resulting change of the offset is not a jump.
         """
-        slept, self._slept_us = slept_us - self._slept_us, slept_us
-        before, self.raw_us = self.raw_us + slept, offset_us
-        self.offset_us += slept
+        newly_slept_us = slept_us - self._slept_us
+        self._slept_us = slept_us
+        previous_raw_us = self.raw_us + newly_slept_us
+        self.raw_us = offset_us
+        self.offset_us += newly_slept_us
         if not self._known or not self._differ(offset_us, self.offset_us):
-            self.offset_us, self._jumped_at, self._known = offset_us, None, True
-        elif self._jumped_at is None or self._differ(offset_us, before):
+            # This is the first reading, or the clock agrees with the offset in use.
+            self.offset_us = offset_us
+            self._jumped_at = None
+            self._known = True
+        elif self._jumped_at is None or self._differ(offset_us, previous_raw_us):
+            # The clock has just jumped, perhaps for a second time, so the wait starts now.
             self._jumped_at = now
             return True
         elif now - self._jumped_at >= SETTLED_US:
-            self.offset_us, self._jumped_at = offset_us, None
+            # The jump has persisted, and is accepted.
+            self.offset_us = offset_us
+            self._jumped_at = None
         return False
 
     def _differ(self, one_us: int, other_us: int) -> bool:
@@ -116,10 +124,10 @@ class LogTime:
 
     def at(self, now: int) -> int:
         """Return the log time at monotonic time `now`, or 0 if the log has no timestamp yet."""
-        return (
-            self._time_us
-            and self._time_us + (now - self._seen_at) * _RATE_NUMERATOR // _RATE_DENOMINATOR
-        )
+        if not self._time_us:
+            return 0
+        elapsed_us = now - self._seen_at
+        return self._time_us + (elapsed_us * _RATE_NUMERATOR) // _RATE_DENOMINATOR
 
     def when(self, time_us: int) -> int:
         """Return the monotonic time at which log time reaches `time_us`. Log time must have

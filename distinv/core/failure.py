@@ -79,9 +79,12 @@ class FailureDetector:
 
     @property
     def timeout_us(self) -> int:
+        """Duration of silence after which the leader is suspected."""
         timing = self._timing
-        adaptive = max(timing.suspect_floor_us, _TIMES_MEAN * self._mean_us)
-        return min(timing.suspect_ceiling_us, adaptive * (2 + self._health.score) // 2)
+        adaptive_us = max(timing.suspect_floor_us, _TIMES_MEAN * self._mean_us)
+        # Each point of this process's own lateness lengthens the timeout by 50 %.
+        stretched_us = (adaptive_us * (2 + self._health.score)) // 2
+        return min(timing.suspect_ceiling_us, stretched_us)
 
     def deadline(self) -> int | None:
         """Return the time at which the leader will be suspected, or None if there is no leader."""

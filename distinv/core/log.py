@@ -93,8 +93,11 @@ class Log:
 
         If `index` is the base, the result may include compacted entries.
         """
-        sizes, count = self._bytes, index - self.base.index
-        return (sizes[-1] if sizes else 0) - (sizes[count - 1] if count else 0)
+        running_totals = self._bytes
+        count = index - self.base.index
+        total_bytes = running_totals[-1] if running_totals else 0
+        bytes_up_to_index = running_totals[count - 1] if count else 0
+        return total_bytes - bytes_up_to_index
 
     def should_compact(self, limits: Limits) -> bool:
         """Return whether compaction is worthwhile.

@@ -65,12 +65,15 @@ class Pacer:
         node = self._node
         (entry,) = message.entries
         if node.now >= self._period_ends_at or not self._may_hold(entry):
+            # This entry starts a new period, and goes to all followers.
             self.release()
             is_recent = node.now < self._period_ends_at + node.timing.append_hold_us
-            self._was_busy = is_recent and entry.index - self._first_index >= _BUSY_ENTRIES
+            self._was_busy = is_recent and (entry.index - self._first_index) >= _BUSY_ENTRIES
             self._period_ends_at = node.now + node.timing.append_hold_us
             self._first_index = entry.index
         elif self._was_busy and not self._held and node.commit >= self._first_index:
+            # The period's first entry is committed, which shows who the fastest followers are. The
+            # others are spare: the quorum does not need them, so their entries can wait.
             self._spare = self._not_needed()
         if self._was_busy:
             self.collect_until = node.now + node.timing.append_hold_us // _COLLECTING_DIVISOR
@@ -116,6 +119,7 @@ class Pacer:
         return rest
 
     def _multicast(self, message: Append, *, to_spare: bool) -> None:
+        """Send to the streaming followers: only the spare ones if `to_spare`, else the others."""
         receivers = [
             peer
             for peer, each in self._peers.items()

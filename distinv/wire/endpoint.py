@@ -156,7 +156,7 @@ class Endpoint:
         stats.received_datagrams += 1
         stats.received_bytes += len(data)
         try:
-            if data[2:3] != _VERSION_BYTE:
+            if data[2:3] != _VERSION_BYTE:  # The version follows the two bytes of the magic.
                 if data == PORT_PROBE:
                     return []
                 self._notices.reject_version_untrusted(data, address, now)
@@ -164,7 +164,7 @@ class Endpoint:
             if header.flags & WRONG_KEY:
                 self._notices.take_wrong_key_untrusted(data, header, self._seal, address, now)
                 return []
-            if header.fingerprint == self._fingerprint:
+            if header.fingerprint == self._fingerprint:  # The sender uses our primary key.
                 seal = reply_seal = self._seal
                 body_offset = HEADER_BYTES
                 claims = None
@@ -175,6 +175,7 @@ class Endpoint:
                 body_offset = HEADER_BYTES + found.body_offset
                 claims = found.claims
                 if found.sender != header.sender:
+                    # Copy the header with another `sender`, which is the field at index 3.
                     header = Header(*header[:3], found.sender, *header[4:])
             body = seal.open_untrusted(
                 header.sender_boot, header.counter, data[:body_offset], data[body_offset:]
@@ -237,6 +238,7 @@ class Endpoint:
             self._notices.on_reset(peer.id, "refused")
         messages = []
         for body in bodies:
+            # The booleans say that the message is `fresh`, not `foreign`, and `known`.
             message = Incoming(sender, address, body, True, False, cluster_id, True, seal, claims)
             messages.append(message)
         return messages

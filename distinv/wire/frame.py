@@ -80,11 +80,14 @@ def version_untrusted(data: bytes) -> int:
 
 def parse_header_untrusted(data: bytes) -> Header:
     """Parse the header of a datagram in the current layout. Raises BadDatagram."""
+    # One comparison checks the magic and the version. If it fails, `version_untrusted` raises the
+    # error for a wrong length or magic.
     if data[:3] != _HEADER_START and version_untrusted(data) != VERSION:
         raise BadDatagram("version")
     if not HEADER_BYTES <= len(data) <= DATAGRAM_BYTES_MAX:
         raise BadDatagram("datagram length")
-    header: Header = tuple.__new__(Header, _HEADER_FIELDS.unpack_from(data, len(_HEADER_START)))
+    fields = _HEADER_FIELDS.unpack_from(data, len(_HEADER_START))
+    header: Header = tuple.__new__(Header, fields)  # This is `Header(*fields)`, with one call less.
     if not 0 < header.sender <= _NODE_MAX or not header.sender_boot or not header.counter:
         raise BadDatagram("header")
     return header

@@ -141,7 +141,8 @@ class Peer:
             bodies.append(chunks[0].body)
             return True
         sender, receiver = self._sender, self._receiver
-        data = rejected = False
+        has_data = False
+        rejected = False
         for chunk in chunks:
             if type(chunk) is Data or type(chunk) is Announce:
                 if chunk.epoch > receiver.epoch:
@@ -150,7 +151,7 @@ class Peer:
                     continue  # The chunk belongs to an abandoned stream.
                 if type(chunk) is Data:
                     receiver.on_data(chunk, now, bodies)
-                    data = True
+                    has_data = True
                 else:
                     receiver.on_announce(chunk, now)
             elif type(chunk) is Ack:
@@ -159,10 +160,10 @@ class Peer:
             elif type(chunk) is Unordered:
                 bodies.append(chunk.body)
             elif type(chunk) is RejectStream:
-                rejected |= chunk.epoch == sender.epoch
-        if data and receiver.ask_at < NEVER:
+                rejected |= chunk.epoch == sender.epoch  # An older stream no longer matters.
+        if has_data and receiver.ask_at < NEVER:  # Segments are missing.
             receiver.end_datagram(now)
-        if self.wake_at:
+        if self.wake_at:  # A 0 must stay, because it means that queued data awaits `flush`.
             self.wake_at = min(sender.wake_at, receiver.ack_at, receiver.ask_at)
         return not rejected
 
@@ -205,9 +206,10 @@ class Peer:
             chunks.append(receiver.take_ack(now))
             ack_pending = False
         room = room_bytes - sum(map(len, chunks))
-        if room < 0:
+        if room < 0:  # The chunks so far need several datagrams, so find the room in the last.
             room = room_after(chunks, room_bytes, room_bytes)
-        stream = sender.take_chunks(room - ACK_BYTES if ack_pending else room, room_bytes, now)
+        stream_room = (room - ACK_BYTES) if ack_pending else room
+        stream = sender.take_chunks(stream_room, room_bytes, now)
         if ack_pending and stream:
             chunks.append(receiver.take_ack(now))
         chunks += stream

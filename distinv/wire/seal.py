@@ -176,12 +176,13 @@ class ReplayWindow:
         ahead = counter - self.highest
         if ahead > 0:
             # The counter may jump by any 64-bit amount, so never shift by more than the window.
-            self._seen = ((self._seen << ahead) | 1) & self._mask if ahead < self._width else 1
+            self._seen = (((self._seen << ahead) | 1) & self._mask) if ahead < self._width else 1
             self.highest = counter
             return True
-        if counter <= self._floor or -ahead >= self._width:
-            return False
-        bit = 1 << -ahead
+        behind = -ahead
+        if counter <= self._floor or behind >= self._width:
+            return False  # The counter is too old to tell, so it counts as a replay.
+        bit = 1 << behind
         if self._seen & bit:
             return False
         self._seen |= bit

@@ -268,12 +268,17 @@ class KeyIndex(HashIndex):
 
     def screen(self, keys: list[str]) -> None:
         """Replace `new` with the given keys that are certainly not in the index."""
-        bits, size = self._filter, self.HASH_BYTES
-        self.new, doubtful = {}, []
+        bloom_filter = self._filter
+        hash_bytes = self.HASH_BYTES
+        self.new = {}
+        doubtful = []  # Only the hashes whose bit is set in the filter need a lookup.
         for key in keys:
-            self.new[key] = digest = _hash(key, size)
+            digest = _hash(key, hash_bytes)
+            self.new[key] = digest
             bit = _from_bytes(digest) >> _FILTER_SHIFT
-            if bits[bit >> 3] & (1 << (bit & 7)):
+            byte_offset = bit >> 3
+            mask = 1 << (bit & 7)
+            if bloom_filter[byte_offset] & mask:
                 doubtful.append(digest)
         if doubtful:
             self._drop_known(doubtful)
@@ -297,9 +302,13 @@ class KeyIndex(HashIndex):
         self.unlogged.append(entry)
 
     def _put(self, entry: bytes) -> None:
+        """Add an entry, which is a hash followed by a seq, to the filter and to the buffer."""
+        # The first bits of the hash select both the bit of the filter and the bucket.
         bit = _from_bytes(entry) >> _ENTRY_FILTER_SHIFT
-        self._filter[bit >> 3] |= 1 << (bit & 7)
-        self._buffer[bit >> (_FILTER_BITS - FIRST_TIER_BITS)] += entry
+        byte_offset = bit >> 3
+        self._filter[byte_offset] |= 1 << (bit & 7)
+        bucket = bit >> (_FILTER_BITS - FIRST_TIER_BITS)
+        self._buffer[bucket] += entry
 
     def refresh_filter(self, step: int) -> None:
         """Rebuild the part of the filter that is due at this step."""

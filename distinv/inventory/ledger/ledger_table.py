@@ -125,15 +125,17 @@ class LedgerTable:
     def add(self, seq: int, time_us: int, actor: str, effects: list[tuple[Any, ...]]) -> None:
         """Append the effects of an accepted command."""
         body = _encode(effects)
-        self.new.append((seq, 0, time_us, actor, body))
-        may_be_landmark = False
+        self.new.append((seq, 0, time_us, actor, body))  # Only expiry rows have a number above 0.
+        may_be_landmark = False  # See `landmark_index.py`.
         for effect in effects:
-            if effect[0] in LANDMARK_KINDS:
+            kind = effect[0]
+            about = effect[1]
+            if kind in LANDMARK_KINDS:
                 may_be_landmark = True
-                if effect[0] == Kind.REVERSE and seq != self.last_reversal:
+                if kind == Kind.REVERSE and seq != self.last_reversal:
                     self.last_reversal = seq
                     self.new_reversals.append((seq, body))
-            if reference := effect[1].reference:
+            if reference := about.reference:
                 if self.index is None:
                     self._references.append((reference, seq))
                 else:
@@ -292,12 +294,18 @@ class LedgerTable:
 
         The position must not be before the horizon.
         """
+        # Try the rows in memory, newest first. Every row starts with its position, (seq, number).
         for lines in (self.new, self._written):
-            is_last = lines and position >= lines[-1][:2]
-            if at := len(lines) if is_last else bisect_right(lines, position, key=_position_of):
-                return row_checksum(lines[at - 1][2], lines[at - 1][4])
+            is_at_end = lines and position >= lines[-1][:2]  # The usual case needs no search.
+            count = len(lines) if is_at_end else bisect_right(lines, position, key=_position_of)
+            if count:
+                _, _, time_us, _, body = lines[count - 1]
+                return row_checksum(time_us, body)
         if self.last_row is not None and position >= self.last_row[:2]:
-            return self.last_row[2]
+            _, _, checksum = self.last_row
+            return checksum
+
+        # Read the last command and the last expiry after it, each as (seq, number, time_us, body).
         rows = islice(self.reader.rows(last=position[0], newest_first=True), 1)
         commands = [(seq, 0, time_us, body) for seq, time_us, _, body in rows]
         first = commands[0][:1] if commands else ()

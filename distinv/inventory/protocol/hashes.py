@@ -104,7 +104,10 @@ def _sums(lines: Sequence[LineRow], default_location: str) -> list[tuple[tuple[s
     sums: list[tuple[tuple[str, str], int]] = []
     last_sku = last_location = None
     for sku, location, quantity in rows:
-        is_repeated = sku == last_sku and location == last_location
-        sums.append(((sku, location), quantity + sums.pop()[1] if is_repeated else quantity))
+        total = quantity
+        if sku == last_sku and location == last_location:  # Sorting has made duplicates adjacent.
+            _, earlier_total = sums.pop()
+            total = quantity + earlier_total
+        sums.append(((sku, location), total))
         last_sku, last_location = sku, location
     return sums

@@ -79,7 +79,9 @@ class KeyTable:
 
     def is_free(self, key: str) -> bool:
         """Return True if `screen` has shown that `key` can be stored. If not, call `get`."""
-        return self.count == 0 < self.limit and self._index is not None and key in self._index.new
+        # `screen` looks only in the index, so the table `keys` must be empty, and must have room.
+        is_empty_with_room = self.count == 0 and self.limit > 0
+        return is_empty_with_room and self._index is not None and key in self._index.new
 
     def get(self, key: str, now_us: int) -> KeyRow | None:
         """Return the row of a key, or None if it is unknown or has expired by `now_us`."""
@@ -127,9 +129,10 @@ class KeyTable:
         if self._index is not None:
             self._index.add(key, seq)
             if self.limit >= NO_KEY_LIMIT and time_us:
-                return
+                return  # The index is enough. The module docstring says when a row is needed too.
         row = KeyRow(key, seq, time_us, payload)
         if self.count and self._due is not None:
+            # `get` has found an expired row, which must go before the key is stored again.
             self.write()
             self._forget(self._due)
         if self.count == 0:
