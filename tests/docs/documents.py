@@ -38,6 +38,7 @@ from distinv.testing.simulator.simulation import Outcome, simulate
 ROOT = Path(__file__).parents[2]
 DOCS = ROOT / "docs"
 PAGES = tuple(sorted({*DOCS.rglob("*.md")} - {*DOCS.glob("benchmarks/**/report.md")}))
+RECIPES = tuple(sorted(DOCS.glob("recipes/*.md")))
 
 _BLOCK = re.compile(
     r"(?:^ *<!-- test: (?P<mark>.*?) -->\n)?^ *```python\n(?P<text>.*?)^ *```$",
@@ -83,9 +84,9 @@ def blocks(path: Path) -> list[Block]:
 
 
 @cache
-def guide(name: str, page: str = "use/howto.md") -> Any:
-    """Return the function with this name from the how-to guides."""
-    (block,) = [block for block in blocks(DOCS / page) if f"def {name}(" in block.text]
+def guide(name: str) -> Any:
+    """Return the function with this name from the recipes."""
+    (block,) = [block for page in RECIPES for block in blocks(page) if f"def {name}(" in block.text]
     return block.execute()[name]
 
 

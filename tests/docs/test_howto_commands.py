@@ -1,4 +1,4 @@
-"""Run the how-to guides' shell commands with a count in the middle, and with credentials."""
+"""Run the recipes' shell commands with a count in the middle, and with credentials."""
 
 from __future__ import annotations
 
@@ -10,15 +10,15 @@ from datetime import datetime
 from pathlib import Path
 
 import pytest
-from documents import DOCS, sections
+from documents import RECIPES, sections
 from keyed_shop import count, open_shop, stock
 
 pytestmark = pytest.mark.slow
 
 
 def commands(anchor):
-    """Return the arguments of each `distinv` command in a guide."""
-    text = sections(DOCS / "use/howto.md")[anchor]
+    """Return the arguments of each `distinv` command in a section of a recipe."""
+    (text,) = [sections(page)[anchor] for page in RECIPES if anchor in sections(page)]
     return [shlex.split(line) for line in re.findall(r"^ *\$ distinv (.*)", text, re.MULTILINE)]
 
 
@@ -89,7 +89,8 @@ def test_migration_keeps_a_count_and_a_sale_that_follow_the_export(shop, set_tim
 
 
 def test_nightly_import_follows_a_corrected_guess(shop, office, set_time):
-    _, monday, _, correct, confirm = commands("nightly-imports")
+    _, monday, _ = commands("nightly-imports")
+    correct, confirm = commands("a-column-is-wrong-or-new")
     key = shop.credential("read,receive", "main")
     Path("monday.csv").write_text("Item,Qty,Delivered\nMUG,5,4\n")
     set_time("2026-11-23T18:00")
@@ -99,7 +100,7 @@ def test_nightly_import_follows_a_corrected_guess(shop, office, set_time):
 
 
 def test_nightly_import_adds_a_counted_delivery_once(shop, office, set_time):
-    preview, monday, tuesday, _, _ = commands("nightly-imports")
+    preview, monday, tuesday = commands("nightly-imports")
     key = shop.credential("read,receive", "main")
     for name in ("monday.csv", "tuesday.csv"):
         Path(name).write_text("Item,Qty\nMUG,5\n")
@@ -114,19 +115,31 @@ def test_nightly_import_adds_a_counted_delivery_once(shop, office, set_time):
         assert stock(office, "MUG") == {"main": 30}
 
 
-@pytest.mark.parametrize("is_counted", [False, True])
-def test_difference_of_totals_is_booked_once(shop, office, set_time, is_counted):
-    export, adjust = commands("files-with-totals")
+@pytest.mark.parametrize(("counted", "expected"), [(None, 19), (19, 19), (18, 18)])
+def test_totals_keep_later_sales_and_counts(shop, office, set_time, counted, expected):
+    (totals,) = commands("files-with-totals")
     key = shop.credential("warehouse", "main")
+    Path("totals.csv").write_text("sku,on_hand\nMUG,22\n")
     set_time("2026-11-23T23:00")
     office.purchase({"MUG": 3})
-    if is_counted:
-        count(office, {"MUG": 19})
-    assert shop.run(key, *export) == 0
-    difference = 22 - exported("ours.csv")["MUG"]
-    Path("differences.csv").write_text(f"sku,quantity\nMUG,{difference}\n")
-    assert shop.run(key, *adjust) == 0
-    assert stock(office, "MUG") == {"main": 19}
+    if counted is not None:
+        count(office, {"MUG": counted})
+    for _ in range(2):
+        assert shop.run(key, *totals) == 0
+        assert stock(office, "MUG") == {"main": expected}
+
+    office.ship({"MUG": 1}, happened=True, occurred_at=local("2026-11-23T21:00"))
+    assert stock(office, "MUG") == {"main": expected}
+
+
+def test_totals_create_items_only_with_office_rights(shop, office, set_time):
+    (totals,) = commands("files-with-totals")
+    Path("totals.csv").write_text("sku,on_hand\nCUP,5\n")
+    set_time("2026-11-23T23:00")
+    assert shop.run(shop.credential("warehouse"), *totals) != 0
+    assert shop.run(shop.credential("office"), *totals) == 0
+    assert stock(office, "CUP") == {"main": 5}
+    assert stock(office, "MUG") == {"main": 20}
 
 
 def test_closing_a_year_keeps_its_last_count_in_force(shop, office, set_time, capsys):
@@ -148,7 +161,7 @@ def test_closing_a_year_keeps_its_last_count_in_force(shop, office, set_time, ca
 
 
 def test_erasure_copies_the_counted_stock_without_its_history(shop, office, tmp_path, capsys):
-    steps = commands("erasing-personal-data")
+    steps = commands("starting-again-without-the-history")
     office.purchase({"MUG": 2}, reference="Ada Lovelace")
     count(office, {"MUG": 23})
     with open_shop(tmp_path, "shop-2") as new_shop:

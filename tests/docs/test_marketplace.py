@@ -76,7 +76,7 @@ def market():
 @pytest.fixture
 def synchronize(shop, office, market):
     web = shop.http("read,sell,count")
-    return lambda http=web: guide("synchronize", "use/http.md")(http, market)
+    return lambda http=web: guide("synchronize")(http, market)
 
 
 def test_outage_ends_with_one_update_for_each_changed_item(office, market, synchronize):

@@ -32,7 +32,7 @@ from distinv.testing import MemoryCluster, jumping_clock, pytest_plugin
 from distinv.testing.cluster import CutNetwork, quick
 from distinv.transport.api import TransportContext
 
-DOCUMENT = ROOT / "docs" / "use/frameworks.md"
+DOCUMENT = ROOT / "docs" / "use/testing.md"
 
 pytestmark = pytest.mark.anyio
 
