@@ -5,6 +5,8 @@ from __future__ import annotations
 import pytest
 
 from distinv import InsufficientStock, InventoryStore, calls
+from distinv.api import query_builders
+from distinv.api.warnings import overwritten
 
 LIST = calls.set_on_hand("MUG", 20, force=True)
 COUNT = calls.set_on_hand("MUG", 20, force=True, reason="count")
@@ -47,6 +49,32 @@ def test_correction_of_a_replaced_figure_warns(shop, caplog, mistake, later, opt
         assert f"reversing seq {own_seq}" in caplog.text
         shop.reverse(own_seq)
         assert shop.available("MUG") == 20
+
+
+@pytest.mark.parametrize(("later_deliveries", "is_one_pass"), [(0, True), (5, False)])
+def test_large_correction_warns_without_a_query_for_each_level_if_it_is_recent(
+    shop, caplog, monkeypatch, later_deliveries, is_one_pass
+):
+    monkeypatch.setattr(overwritten, "_MANY_LEVELS", 1)
+    monkeypatch.setattr(overwritten, "_ENTRIES_MAX", 6)
+    shop.put_item("CUP")
+    seq = shop.execute([DELIVERY]).seq
+    for _ in range(later_deliveries):
+        shop.receive({"CUP": 1})
+    shop.set_on_hand("CUP", 1, force=True)
+    shop.execute([LIST])
+
+    queried_skus = []
+    ledger = query_builders.ledger
+
+    def recording_ledger(**arguments):
+        queried_skus.append(arguments.get("sku"))
+        return ledger(**arguments)
+
+    monkeypatch.setattr(query_builders, "ledger", recording_ledger)
+    shop.reverse(seq)
+    assert "the stock of 'MUG', although" in caplog.text
+    assert (queried_skus == [None]) == is_one_pass
 
 
 def test_refused_correction_names_the_way_out(shop):

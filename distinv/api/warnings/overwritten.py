@@ -6,8 +6,7 @@ was right, the stock is then wrong.
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any
 
@@ -16,17 +15,20 @@ from distinv.api.arguments import Timeout
 from distinv.api.backend import Backend
 from distinv.api.builders.base import Call
 from distinv.api.many_lists import rows_of_each
+from distinv.api.query_builders import PreparedQuery
 from distinv.api.warnings.corrections import SALES, listed
 from distinv.api.warnings.delivery import warn_caller
 from distinv.api.warnings.details import short_timeout
 from distinv.errors import DistinvError
 from distinv.inventory.protocol import reasons
 from distinv.inventory.protocol.commands import NeverLate, Operation, Reverse, ReverseLines
-from distinv.model import LedgerEntry, Receipt
+from distinv.model import LedgerEntry, Page, Receipt
 
 _FIGURES = ("set_on_hand", "apply_count")
 _ENTRIES_MAX = 20_000
 """The search ends here, so that the reversal of a very old command still returns promptly."""
+_MANY_LEVELS = 200
+"""With more levels, one pass over the whole ledger is tried first, to save a query for each."""
 _OVERWRITTEN = (
     "reversing seq {seq} has changed the stock of {skus}, although a stock list or set_on_hand "
     "has replaced that stock since, at seq {overwrite}; if that figure was right, undo this "
@@ -45,20 +47,33 @@ async def overwrites_since(
 
     Each level is a SKU and a location.
     """
-    builds = [
-        partial(query_builders.ledger, sku=sku, location=location, since=seq, timeout=timeout)
-        for sku, location in levels
-    ]
-    relevant: defaultdict[int, list[LedgerEntry]] = defaultdict(list)
-    entries_read = 0
-    async for index, entry in rows_of_each(backend, builds):
-        if entry.seq == seq or entry.kind in (*_FIGURES, "reverse"):
-            relevant[index].append(entry)
-        entries_read += 1
-        if entries_read > _ENTRIES_MAX:
-            break
+    since = partial(query_builders.ledger, since=seq, timeout=timeout)
+    entries = None
+    if len(levels) > _MANY_LEVELS:
+        entries = await _read_entries(backend, [since])
+    if entries is None or len(entries) > _ENTRIES_MAX:
+        builds = [partial(since, sku=sku, location=location) for sku, location in levels]
+        entries = await _read_entries(backend, builds)
+
+    relevant: dict[tuple[str, str], list[LedgerEntry]] = {level: [] for level in levels}
+    for entry in entries:
+        level = (entry.sku, entry.location)
+        if level in relevant and (entry.seq == seq or entry.kind in (*_FIGURES, "reverse")):
+            relevant[level].append(entry)
     overwrites = [_last_overwrite(seq, entries) for entries in relevant.values()]
     return [entry for entry in overwrites if entry is not None]
+
+
+async def _read_entries(
+    backend: Backend, builds: Sequence[Callable[..., PreparedQuery[Page[LedgerEntry]]]]
+) -> list[LedgerEntry]:
+    """Return the entries of several ledger queries, but at most one more than `_ENTRIES_MAX`."""
+    entries = []
+    async for _, entry in rows_of_each(backend, builds):
+        entries.append(entry)
+        if len(entries) > _ENTRIES_MAX:
+            break
+    return entries
 
 
 def _last_overwrite(seq: int, entries: list[LedgerEntry]) -> LedgerEntry | None:
