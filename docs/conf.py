@@ -6,6 +6,7 @@ from importlib.metadata import version as installed_version
 
 project = "distinv"
 author = "The distinv authors"
+project_copyright = f"{author}, under the MIT license"
 release = version = installed_version("distinv")
 
 extensions = ["myst_parser"]

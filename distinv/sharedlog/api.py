@@ -1,7 +1,7 @@
 """The "log" extension point: a durable, ordered log that is stored in a service such as PostgreSQL.
 
 With a shared log, the servers neither elect a leader nor replicate data. Each server appends its
-clients' commands and applies the records that it reads (see docs/run/scaling.md). A log must
+clients' commands and applies the records that it reads (see docs/run/shared-logs.md). A log must
 guarantee:
 
 1. *Order.* All readers see the same records at the same indexes, 1, 2, 3, ... without gaps.

@@ -1,4 +1,4 @@
-"""The "nats" log, stored in two JetStream streams (docs/run/scaling.md). Requires `distinv[nats]`.
+"""The "nats" log, in two JetStream streams (docs/run/shared-logs.md). Requires `distinv[nats]`.
 
 One stream holds the records, whose indexes are the stream's sequence numbers. The other holds the
 blobs, each under its own subject. The blob stream is created last, so the log exists if that stream
@@ -48,7 +48,7 @@ _POLL_S = 0.5
 _MESSAGE_BYTES = VALUE_BYTES_MAX + HEADER_BYTES
 _RAISE_LIMIT = "larger commands are rejected; raise the limit to 1MB or more"
 _EPOCH = datetime.fromtimestamp(0, UTC)
-_WRITER_SUBJECTS = "the subjects listed in docs/run/scaling.md"
+_WRITER_SUBJECTS = "the subjects listed in docs/run/shared-logs.md"
 _READER_SUBJECTS = (
     "this user to publish to $JS.API.STREAM.INFO.*, $JS.API.STREAM.MSG.GET.* and "
     "$JS.API.STREAM.NAMES, and to subscribe to _INBOX.>"

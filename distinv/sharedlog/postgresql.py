@@ -1,4 +1,4 @@
-"""The "postgresql" log, stored in tables (docs/run/scaling.md). Requires `distinv[postgresql]`.
+"""The "postgresql" log, stored in tables (docs/run/shared-logs.md). Requires `distinv[postgresql]`.
 
 *Order.* An append locks the row that holds the log's record counter until the append commits.
 

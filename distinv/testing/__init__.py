@@ -1,7 +1,7 @@
 """Test tools for plugin authors and application developers.
 
 Use the conformance suites and `simulate` to test a plugin (docs/extend/plugins.md). To test an
-application, use `MemoryCluster`, `jumping_clock` or `ServerProcesses` (docs/use/frameworks.md).
+application, use `MemoryCluster`, `jumping_clock` or `ServerProcesses` (docs/use/testing.md).
 pytest loads the fixtures in `distinv.testing.pytest_plugin` automatically.
 
 Names are imported on first use, so that this package can be imported without pytest or trio.

@@ -1,4 +1,4 @@
-# Three servers and the web interface on one machine. See docs/run/deployment.md.
+# Three servers and the web interface on one machine. See docs/run/kubernetes.md.
 name: distinv
 
 x-common: &common

@@ -1,4 +1,4 @@
-# Three servers and the HTTP API. See docs/run/deployment.md.
+# Three servers and the HTTP API. See docs/run/kubernetes.md.
 apiVersion: v1
 kind: Service
 metadata:
@@ -22,7 +22,7 @@ spec:
   replicas: 3
   podManagementPolicy: Parallel  # The first pod cannot become ready alone.
   # With Parallel, a RollingUpdate may delete a second pod while one is down. Restart pods by
-  # eviction instead, which respects the PodDisruptionBudget. See docs/run/deployment.md.
+  # eviction instead, which respects the PodDisruptionBudget. See docs/run/kubernetes.md.
   updateStrategy: {type: OnDelete}
   selector:
     matchLabels: {app: distinv}

@@ -15,7 +15,7 @@ from distinv.sharedlog import relay
 
 def test_shared_log_page_links_to_the_relay_rules() -> None:
     assert "\n1. " in (relay.__doc__ or "")
-    assert "(../../distinv/sharedlog/relay.py)" in (DOCS / "run/scaling.md").read_text("utf-8")
+    assert "(../../distinv/sharedlog/relay.py)" in (DOCS / "run/shared-logs.md").read_text("utf-8")
 
 
 def test_http_page_links_to_the_nginx_configuration() -> None:

@@ -6,7 +6,7 @@ import re
 from pathlib import Path
 
 import pytest
-from documents import DOCS, PAGES, ROOT, links, sections
+from documents import PAGES, ROOT, links, sections
 
 FILES = sorted(
     path
@@ -65,10 +65,11 @@ def test_pages_and_sections_named_in_the_source_exist() -> None:
     assert not broken, "\n".join(broken)
 
 
-@pytest.mark.parametrize("start", [ROOT / "README.md", DOCS / "index.md"], ids=["README", "index"])
-def test_every_page_is_linked(start: Path) -> None:
-    unlinked = set(PAGES) - {target for target, _ in links(start)}
-    assert {page.name for page in unlinked} == {"index.md", "changelog.md"}
+def test_every_page_is_within_two_links_of_the_readme() -> None:
+    first = {page for page, _ in links(ROOT / "README.md") if page.suffix == ".md"}
+    second = {target for page in first for target, _ in links(page)}
+    unlinked = set(PAGES) - first - second
+    assert {page.name for page in unlinked} == {"index.md"}
 
 
 def test_broken_links_are_detected(tmp_path: Path) -> None:

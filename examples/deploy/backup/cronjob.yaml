@@ -1,4 +1,4 @@
-# A nightly backup. See docs/run/deployment.md.
+# A nightly backup. See docs/run/kubernetes.md.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:

@@ -1,5 +1,5 @@
 # An idle pod with one volume at /data, for a restore. Replace the placeholder with the name of the
-# volume's claim. See docs/run/deployment.md.
+# volume's claim. See docs/run/kubernetes.md.
 apiVersion: v1
 kind: Pod
 metadata:
