@@ -34,6 +34,7 @@ class HistoryCheck:
     def forget(self) -> None:
         """Forget the history seen so far."""
         self._mark = b""
+        """The latest position that this client has seen. A later position compares as greater."""
         self._holder: _Process = (NodeId(0), 0)
         """The server process that is known to have every change that this client has seen."""
         self.restart()
@@ -73,6 +74,7 @@ class HistoryCheck:
         """
         if mark > self._mark:
             process = self._process(server)
+            # An unchecked position could belong to a history that lacks the earlier changes.
             if checked or process == self._holder or not self._mark:
                 self._mark, self._holder = mark, process
 

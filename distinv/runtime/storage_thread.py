@@ -68,6 +68,7 @@ class StorageThread:
         self._average_s = inline_s
         """Moving average of the commits' durations. The first commit runs in the thread."""
         self._inline_from = 0.0
+        """Monotonic time before which all writes use the thread, because one was very slow."""
         self._queue: SimpleQueue[tuple[int, Sequence[Record]]] = SimpleQueue()
         """Pending writes, bounded by the core's limit on unacknowledged writes."""
         self._queued_id = self._finished_id = 0
@@ -80,6 +81,7 @@ class StorageThread:
 
     @property
     def is_blocking(self) -> bool:
+        """Whether the next write will run in the caller's thread, and so block the event loop."""
         is_fast = self._average_s < self._inline_s and monotonic() >= self._inline_from
         is_idle = self._queued_id == self._finished_id
         return is_fast and is_idle

@@ -524,7 +524,11 @@ class Engine:
 
     @property
     def membership_view(self) -> object:
-        """A value that changes when the driver may have a removal, addresses or copies to save."""
+        """An opaque value that changes whenever the driver may have something to save.
+
+        It consists of the voters, the index since which this server has been removed from them,
+        the time of the latest list of addresses, and the records of the standbys.
+        """
         node = self.node
         listed_at = self._announcer.server_list.latest_list_at
         return node.voters, node.abstention.since, listed_at, self.copies.to_save
