@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from msgspec.structs import replace
+
 from distinv._util.majority import Attendance
 from distinv._util.server_labels import server_labels
 from distinv._util.throttle import Throttle
 from distinv.config import SECOND
 from distinv.server.context import Context
 from distinv.server.peers.server_list import ServerList
+from distinv.transport.api import Address
 from distinv.wire.messages import ServerInfo
 
 
@@ -24,6 +27,8 @@ class VoterWatch:
         """The voters that the log has named as missing."""
         self._changed_at: dict[int, int] = {}
         """For each voter whose state differs from the logged one, the time when that was seen."""
+        self._addresses: dict[int, Address | None] = {}
+        """The last known address of each voter. The server list loses it when the link expires."""
         self._reminders = Throttle(context.timing.alarm_us, context.limits.servers_max)
         """Rate limit for the warning of no leader, by the last ballot and the missing voters."""
 
@@ -36,6 +41,7 @@ class VoterWatch:
             return
         voters = [server for server in self._server_list.servers() if server.votes]
         self._reported &= {voter.node for voter in voters}
+        self._addresses = {voter.node: self._address_of(voter) for voter in voters}
         leaderless_us = self._server_list.leaderless.lasts_us(now)
         if not leaderless_us:
             self._report_changes(voters, now)
@@ -78,7 +84,11 @@ class VoterWatch:
                 self._log(_describe_loss(labels[voter.node], attendance), "warning")
 
     def _labels(self) -> dict[int, str]:
-        return server_labels(self._server_list.servers())
+        servers = self._server_list.servers()
+        return server_labels([replace(each, address=self._address_of(each)) for each in servers])
+
+    def _address_of(self, server: ServerInfo) -> Address | None:
+        return server.address or self._addresses.get(server.node)
 
 
 def _is_missing(voter: ServerInfo) -> bool:

@@ -18,7 +18,9 @@ def anyio_backend():
     return jumping_clock("asyncio")
 
 
-async def test_only_repeated_server_names_get_an_address(caplog):
+@pytest.mark.parametrize("down_s", [25, 90], ids=["linked", "link-expired"])
+@pytest.mark.parametrize("first_leader", range(3))
+async def test_only_repeated_server_names_get_an_address(caplog, first_leader, down_s):
     cluster = MemoryCluster(3)
     _, unique, twin = cluster.servers
     make = cluster._make
@@ -37,8 +39,9 @@ async def test_only_repeated_server_names_get_an_address(caplog):
     async with cluster, cluster.client() as client, LiveStock(client) as stock:
         call = Caller(make_app(client, stock=stock))
         await call("GET", "/")
+        await client.transfer_leadership(cluster.servers[first_leader].cluster.node_id)
         await cluster.crash(twin)
-        await anyio.sleep(25)
+        await anyio.sleep(down_s)
         assert f"voter {label} is unreachable" in caplog.text
         page = (await call("GET", "/")).body.decode()
         assert f"No response from {label}." in page
