@@ -8,11 +8,12 @@ from __future__ import annotations
 from random import Random
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import example, given, settings
 from hypothesis import strategies as st
 from lossy_network import SECOND, Faults, Host, Network, pair
 
 from distinv.config import Limits
+from distinv.transport.api import PORT_PROBE
 from distinv.wire.frame import (
     Header,
     encode_ack,
@@ -60,12 +61,14 @@ def assert_can_send(a: Host, b: Host) -> None:
 @pytest.mark.parametrize("seal", SEALS, ids=["plain", "key"])
 @settings(max_examples=100)
 @given(data=st.binary(max_size=300))
+@example(data=PORT_PROBE)
 def test_endpoint_drops_arbitrary_bytes(seal: Seal, data: bytes) -> None:
     a = Network(1).host(1, seal=seal)
     for datagram in (data, b"dI\1\0" + data, b"dI\1\1" + data, b"dI\1\0" + seal.fingerprint + data):
         a.on_datagram(datagram, ("10.0.0.9", 9))
     assert not a.incoming
-    assert a.endpoint.stats.received_datagrams == sum(a.endpoint.dropped.values())
+    probes = 1 if data == PORT_PROBE else 0  # A probe is ignored, but not counted as a fault.
+    assert a.endpoint.stats.received_datagrams == sum(a.endpoint.dropped.values()) + probes
 
 
 def conversation(seal: Seal) -> tuple[Host, Host, list[bytes]]:
