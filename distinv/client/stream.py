@@ -313,7 +313,10 @@ class CommandStream:
         command = self._window.get(message.number)
         if command is None:
             return
-        self._note_progress(now)
+        # Replies come in order. If this one skips a command, only a retry gets that command's
+        # reply, so the timeout must keep running.
+        if message.number == self._lowest:
+            self._note_progress(now)
         self._leave_window(command)
         session = message.session
         number = message.number
@@ -354,7 +357,6 @@ class CommandStream:
 
     def _try_again(self, command: PendingCommand, message: RequestNotAppended, now: int) -> None:
         """Go back to resend a command that was not appended, or to cancel it if no retry helps."""
-        self._quiet_since = now
         # While an attempt is unresolved, a slow leader may still be processing it.
         if not command.unresolved_attempts:
             self._timeouts = 0
@@ -363,6 +365,7 @@ class CommandStream:
             self._reject(command, rejection(message.detail))
             self._go_back(command.number)  # A cancellation must use up the number (rule 1).
             return
+        self._quiet_since = now  # A server that is busy but answers must not time out.
         if message.reason == "gap":  # The server is missing an earlier command.
             self._go_back(self._lowest)
         else:

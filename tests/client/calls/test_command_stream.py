@@ -289,6 +289,34 @@ def test_timeout_restarts_with_each_response_or_pause_but_not_with_a_new_command
     assert rig.stream.timeout_at() == 50 + TIMEOUT
 
 
+def test_replies_to_later_commands_do_not_postpone_the_retry_of_an_earlier_one() -> None:
+    """A leader that repairs its store forgets who is waiting, but answers all later commands."""
+    rig = Rig()
+    forgotten, _, _ = rig.start(b"a", b"b", b"c")
+    rig.reply(2, 10)
+    rig.submit(b"d")
+    rig.send(20)
+    rig.reply(3, 30)
+    assert rig.stream.timeout_at() == TIMEOUT
+    rig.stream.silent(TIMEOUT)
+    assert rig.send(TIMEOUT) == [(1, 2, b"a"), (4, 2, b"d")]
+    rig.reply(1, TIMEOUT + 10)
+    assert rig.results()[forgotten] == b"ok"
+    assert rig.stream.timeout_at() == TIMEOUT + 10 + TIMEOUT
+
+
+@pytest.mark.parametrize("reason", ["invalid_request", "permission_denied", "store_damaged"])
+def test_later_command_that_fails_does_not_postpone_the_retry_of_an_earlier_one(
+    reason: str,
+) -> None:
+    rig = Rig()
+    rig.start(b"a", b"b")
+    rig.refuse(2, 1, reason, 10)
+    assert rig.send(20) == [(2, 2, b"")]
+    rig.reply(2, 30)
+    assert rig.stream.timeout_at() == TIMEOUT
+
+
 def test_timeout_doubles_three_times_until_the_attempts_are_used_up() -> None:
     rig = Rig(client_attempts=5)
     (call,) = rig.start(b"a")
