@@ -169,6 +169,19 @@ class ServerList:
         if sent is not None and any(info.role == "unreachable" for info in sent.servers):
             self.is_changed = True
 
+    def seek_moved_servers(self, now: int) -> None:
+        """Try the address that the leader lists for each connected server that has gone silent.
+
+        If two followers move at the same time, each keeps sending to the other's old address.
+        """
+        for server in self.contacts.unheard():
+            peer = NodeId(server)
+            listed = self._leader_info_of(peer)
+            if listed is None or listed.address is None:
+                continue
+            if self._endpoint.connected(peer) and listed.address != self._address_of(peer):
+                self._endpoint.connect(peer, listed.address, now)
+
     def push(self, now: int) -> None:
         """Send the list to clients and peers whose copy is outdated, at the end of a turn."""
         self.is_changed = False

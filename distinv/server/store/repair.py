@@ -386,6 +386,7 @@ class Repair:
         running = list(survey.servers) if self._node.leader is None else survey.running()
         self._server_list.contacts.count(running, now)
         self._server_list.recheck_unreachable()
+        self._server_list.seek_moved_servers(now)
         report = self._own_report(survey)
         self._reported_index = report.applied
         for server in survey.servers.values():

@@ -61,6 +61,22 @@ def test_time_without_a_leader_does_not_hide_a_cut():
     assert other.id in one.engine.peers.announcer.server_list.contacts.unheard()
 
 
+def test_followers_that_move_at_the_same_time_find_each_other():
+    shop = ReadinessCluster(3)
+    shop.open(3)
+    one, other = shop.followers
+    shop.run(2 * SECOND)
+    for number, follower in enumerate(shop.followers):
+        del shop.hosts[follower.address]
+        follower.address = (f"10.0.9.{number + 1}", follower.address[1])
+        shop.hosts[follower.address] = follower
+        follower.hears_broadcasts = False  # Otherwise a beacon may reveal the new address.
+    shop.run(2 * notice_us(shop))
+    assert one.engine.endpoint.address_of(other.id) == other.address
+    assert other.engine.endpoint.address_of(one.id) == one.address
+    assert shop.are_all_ready()
+
+
 def test_restart_of_a_follower_does_not_hide_a_cut():
     shop = ReadinessCluster(3)
     shop.open(3)

@@ -186,6 +186,7 @@ class Rig:
             changed=self._records("list_changed"),
             contacts=Mock(unheard=tuple),
             recheck_unreachable=lambda: None,
+            seek_moved_servers=lambda now: None,
         )
         self.repair = Repair(
             self.context, self.clients, self.applier, self.maintenance, self.server_list
