@@ -357,15 +357,15 @@ class CommandStream:
 
     def _try_again(self, command: PendingCommand, message: RequestNotAppended, now: int) -> None:
         """Go back to resend a command that was not appended, or to cancel it if no retry helps."""
-        # While an attempt is unresolved, a slow leader may still be processing it.
-        if not command.unresolved_attempts:
-            self._timeouts = 0
         rejection = _FINAL_REJECTIONS.get(message.reason)
         if rejection is not None and command.body:
             self._reject(command, rejection(message.detail))
             self._go_back(command.number)  # A cancellation must use up the number (rule 1).
             return
         self._quiet_since = now  # A server that is busy but answers must not time out.
+        # While an attempt is unresolved, a slow leader may still be processing it.
+        if not command.unresolved_attempts:
+            self._timeouts = 0
         if message.reason == "gap":  # The server is missing an earlier command.
             self._go_back(self._lowest)
         else:

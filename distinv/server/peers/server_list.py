@@ -23,6 +23,7 @@ from distinv.server.peers.contacts import Contacts
 from distinv.transport.api import Address
 from distinv.wire.codec import encode
 from distinv.wire.messages import JOIN_ONLY, Beacon, ServerInfo, Servers
+from distinv.wire.versions import Since
 
 _ABSENCE_TIMEOUTS = 3
 """Multiple of `quorum_us` within which even a busy leader has reported a server that stopped."""
@@ -174,12 +175,16 @@ class ServerList:
 
         If two followers move at the same time, each keeps sending to the other's old address.
         """
+        if self._leader_list is None or self._leader_list.ballot != self._node.leader_ballot:
+            return  # In an earlier leader's list, an address may belong to another server by now.
         for server in self.contacts.unheard():
             peer = NodeId(server)
             listed = self._leader_info_of(peer)
             if listed is None or listed.address is None:
                 continue
-            if self._endpoint.connected(peer) and listed.address != self._address_of(peer):
+            if self._endpoint.protocol_of(peer) < Since.STATE_COMPARISON:
+                continue  # The peer is not connected, or its release never sends reports.
+            if listed.address != self._address_of(peer):
                 self._endpoint.connect(peer, listed.address, now)
 
     def push(self, now: int) -> None:

@@ -317,6 +317,16 @@ def test_later_command_that_fails_does_not_postpone_the_retry_of_an_earlier_one(
     assert rig.stream.timeout_at() == TIMEOUT
 
 
+def test_later_command_that_fails_does_not_shorten_the_timeout_of_an_earlier_one() -> None:
+    rig = Rig()
+    rig.start(b"a")
+    rig.stream.silent(0)
+    rig.submit(b"b")
+    rig.send()
+    rig.refuse(2, 1, "invalid_request", 10)
+    assert rig.stream.timeout_at() == 2 * TIMEOUT
+
+
 def test_timeout_doubles_three_times_until_the_attempts_are_used_up() -> None:
     rig = Rig(client_attempts=5)
     (call,) = rig.start(b"a")

@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 from itertools import combinations, permutations
+from unittest.mock import Mock
 
 import pytest
+from msgspec.structs import replace
 from support.server.readiness_cluster import ReadinessCluster
 from support.server.virtual_cluster import status
 
 from distinv.api import calls
 from distinv.config import SECOND
+from distinv.entry import Ballot
+from distinv.wire.versions import Since
 
 
 def cut(shop, *pairs, one_way=False):
@@ -75,6 +79,25 @@ def test_followers_that_move_at_the_same_time_find_each_other():
     assert one.engine.endpoint.address_of(other.id) == other.address
     assert other.engine.endpoint.address_of(one.id) == one.address
     assert shop.are_all_ready()
+
+
+@pytest.mark.parametrize("case", ["current", "earlier leader", "older release"])
+def test_silent_server_is_sought_only_on_reliable_evidence(case, monkeypatch):
+    shop = ReadinessCluster(3)
+    shop.open(3)
+    one, other = shop.followers
+    shop.run(2 * SECOND)
+    server_list = one.engine.peers.announcer.server_list
+    endpoint = Mock(wraps=one.engine.endpoint)
+    endpoint.address_of.return_value = ("10.0.9.9", 1)
+    monkeypatch.setattr(server_list, "_endpoint", endpoint)
+    monkeypatch.setattr(server_list.contacts, "unheard", lambda: (other.id,))
+    if case == "earlier leader":
+        server_list._leader_list = replace(server_list._leader_list, ballot=Ballot(0, 0))
+    elif case == "older release":
+        endpoint.protocol_of.return_value = Since.STATE_COMPARISON - 1
+    server_list.seek_moved_servers(shop.now)
+    assert endpoint.connect.called == (case == "current")
 
 
 def test_restart_of_a_follower_does_not_hide_a_cut():
