@@ -20,9 +20,9 @@ RELEASES = {
     9: "c2e1603c",
 }
 """The commit that released each protocol."""
-LATEST_RELEASE = "0082b5ef"
-"""Release 0.10.0, which has the protocol of 0.9.0."""
-COMMITS = (*RELEASES.values(), LATEST_RELEASE)
+LATER_RELEASES = {"0.10": "0082b5ef", "1.0": "8ffba8f1"}
+"""The commits of the releases that kept the protocol of 0.9.0."""
+COMMITS = (*RELEASES.values(), *LATER_RELEASES.values())
 """The commits of all releases, oldest first."""
 REPOSITORY = os.environ.get("DISTINV_REPOSITORY", Path(__file__).parents[2])
 """The git repository. CI tests a copy without history, and sets this to the original."""

@@ -18,7 +18,7 @@ import pytest
 from attrs import frozen
 from extra_column_jobs import ExtraColumnJob
 from nightly_jobs import OPENING, Job
-from released import LATEST_RELEASE, RELEASES, extract
+from released import LATER_RELEASES, RELEASES, extract
 
 import distinv
 
@@ -32,6 +32,7 @@ UPGRADES = (
     ("0.8", "today", "today", "today"),
     ("0.9", "today", "today", "today"),
     ("0.10", "today", "today", "today"),
+    ("1.0", "today", "today", "today"),
     ("0.3", "0.4", "today", "today"),
 )
 """The version that runs each night."""
@@ -57,7 +58,8 @@ def importers(tmp_path_factory):
         "0.7": extract(RELEASES[7], tmp_path_factory),
         "0.8": extract(RELEASES[8], tmp_path_factory),
         "0.9": extract(RELEASES[9], tmp_path_factory),
-        "0.10": extract(LATEST_RELEASE, tmp_path_factory),
+        "0.10": extract(LATER_RELEASES["0.10"], tmp_path_factory),
+        "1.0": extract(LATER_RELEASES["1.0"], tmp_path_factory),
         "today": Path(distinv.__file__).parents[1],
     }
     with ExitStack() as stack:
@@ -95,7 +97,7 @@ def test_nightly_job_that_was_right_stays_right(importers, make_job, usual_seeds
     broken = []
     for job in map(make_job, seeds):
         right_on = []
-        for release in "0.3", "0.4", "0.5", "0.6", "0.7", "0.8", "0.9", "0.10":
+        for release in "0.3", "0.4", "0.5", "0.6", "0.7", "0.8", "0.9", "0.10", "1.0":
             if first_failure(job, [release] * len(job.nights), importers) is None:
                 right_on.append(release)
         counts.update(right_on)
