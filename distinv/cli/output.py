@@ -81,6 +81,14 @@ def say(*lines: object, to: TextIO | None = None) -> None:
         print(*[sanitize(line, out) for line in lines], sep="\n", file=out, flush=True)
 
 
+def say_white_on_black(lines: Sequence[str]) -> None:
+    """Print sanitized lines. A terminal shows them in white on black, whatever its theme."""
+    # Themes change the first 16 colors, but not the others of the 256.
+    start, end = ("\x1b[38;5;231;48;5;16m", "\x1b[0m") if sys.stdout.isatty() else ("", "")
+    with printing():
+        print(*[f"{start}{sanitize(line)}{end}" for line in lines], sep="\n", flush=True)
+
+
 def say_aside(line: str) -> None:
     """Print a remark to standard error, after the output so far. Its loss is not an error."""
     with printing():

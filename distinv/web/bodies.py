@@ -23,15 +23,15 @@ def announces_body(headers: Headers) -> bool:
     return "transfer-encoding" in headers or headers.get("content-length", "0") != "0"
 
 
-async def read_body(receive: Receive, headers: Headers) -> bytes:
+async def read_body(receive: Receive, headers: Headers, bytes_max: int = BODY_BYTES_MAX) -> bytes:
     """Read a JSON or form body. Raises RequestError or ClientDisconnect."""
     parts: list[bytes] = []
 
     async def keep(part: bytes) -> None:
         parts.append(part)
 
-    _check_length(headers, BODY_BYTES_MAX)
-    await _copy(receive, headers, keep, BODY_BYTES_MAX, BODY_TIMEOUT_S)
+    _check_length(headers, bytes_max)
+    await _copy(receive, headers, keep, bytes_max, BODY_TIMEOUT_S)
     return b"".join(parts)
 
 

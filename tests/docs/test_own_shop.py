@@ -2,20 +2,14 @@
 
 from __future__ import annotations
 
-import os
 import re
-import subprocess
-import sys
 from pathlib import Path
 
 import pytest
 from documents import DOCS, ROOT, sections
+from isolated import run_isolated
 from shop_owner import OWN_SHOP, PAGES
 
-from distinv.testing.torture.faults.privileges import NotPermitted, run_command
-
-ISOLATED = ("unshare", "--map-root-user", "--net", "--pid", "--mount-proc", "--kill-child")
-"""Runs a program in a network of its own, and ends all of the program's children with it."""
 USES_THE_SHOP = re.compile(
     r"""(?:--cluster[ =]|CLUSTER=|CLUSTER", "|(?:Cluster|Client)\(\s*"|\.py )shop\b(?!-)"""
     r"""|(?:--data |data_dir="|rm -r.* )(?:shop|backups)\b|\bnode-1\b|:8080\b"""
@@ -26,24 +20,7 @@ USES_THE_SHOP = re.compile(
 @pytest.mark.slow
 @pytest.mark.extended
 def test_experiments_leave_the_running_shop_unchanged(tmp_path: Path) -> None:
-    try:
-        run_command(*ISOLATED, "ip", "link", "set", "lo", "up")
-    except NotPermitted as error:
-        pytest.skip(str(error))
-    variables = {name: value for name, value in os.environ.items() if "DISTINV_" not in name}
-    variables.pop("EXAMPLE_CLUSTER", None)
-    variables["XDG_CONFIG_HOME"] = str(tmp_path)
-    variables["PYTHONPATH"] = os.pathsep.join(map(str, (ROOT, ROOT / "tests", ROOT / "tools")))
-    program = sys.executable, str(Path(__file__).with_name("shop_owner.py"))
-    done = subprocess.run(
-        [*ISOLATED, "sh", "-c", 'ip link set lo up && "$@"', "sh", *program],
-        cwd=tmp_path,
-        env=variables,
-        stderr=subprocess.PIPE,
-        text=True,
-        timeout=600,
-    )
-    assert done.returncode == 0, done.stderr[-3_000:]
+    run_isolated("shop_owner.py", tmp_path)
 
 
 def test_no_experiment_or_example_names_the_shop() -> None:

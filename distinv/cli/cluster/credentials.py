@@ -88,6 +88,13 @@ def _add_credential(commands: Commands) -> None:
         help="write to this file, readable only by you (default: standard output)",
     )
     parser.add_argument(
+        "--qr",
+        metavar="URL",
+        help="print a QR code that signs a phone in to the live page at this address, such as "
+        "http://192.168.1.20:8080; the code replaces the text on standard output "
+        "(default: no code)",
+    )
+    parser.add_argument(
         "--show",
         metavar="FILE",
         type=expand_home,
@@ -102,6 +109,8 @@ def _run_credential(options: argparse.Namespace) -> int:
     from distinv.wire.key_file import KEY_VARIABLE, load_key, load_secret
     from distinv.wire.keyring import make_credential
 
+    if options.qr is not None and (options.json or options.show is not None):
+        raise ConfigError("--qr cannot be combined with --json or --show")
     if options.show is not None:
         return _show(load_secret(options.show), options)
     if not options.name or not options.may:
@@ -120,13 +129,30 @@ def _run_credential(options: argparse.Namespace) -> int:
     key = load_key(os.environ.get(KEY_VARIABLE) if options.key is None else options.key)
     if key is None:
         raise ConfigError("creating a credential requires the cluster key; pass it with --key")
-    text = write_credential(make_credential(key, claims))
+    credential = make_credential(key, claims)
+    if options.qr is not None:
+        return _print_code(credential, options)
+    text = write_credential(credential)
     if options.out is None:
         make_stdout_private()
         return show_lines(options, {"credential": text, **_described(claims)}, *text.splitlines())
     write_secret(options.out, text)
     value = {"file": options.out, **_described(claims)}
     return show_lines(options, value, f"wrote {options.out}: {claims}", to=sys.stderr)
+
+
+def _print_code(credential: Credential, options: argparse.Namespace) -> int:
+    from distinv.cli.cluster.qr_code import make_code
+    from distinv.credentials import write_credential
+
+    # This comes first, because a file that a failed run leaves behind would block the next run.
+    code = make_code(credential, options.qr)
+    if options.out is not None:
+        write_secret(options.out, write_credential(credential))
+        say(f"wrote {options.out}: {credential.claims}", to=sys.stderr)
+    make_stdout_private()
+    code.show()
+    return DONE
 
 
 def _show(secret: bytes | Credential | None, options: argparse.Namespace) -> int:

@@ -43,7 +43,12 @@ def _is_arriving(visit: Visit) -> bool:
     """Return whether a view was opened from outside the page."""
     if visit.route.method != "GET" or visit.route.section is None:
         return False
-    return visit.headers.get("sec-fetch-site") != "same-origin"
+    site = visit.headers.get("sec-fetch-site")
+    if site is not None:
+        return site != "same-origin"
+    # Over plain HTTP, a browser sends that header only to its own machine.
+    referring_host = visit.headers.get("referer", "").partition("://")[2].partition("/")[0]
+    return referring_host != visit.headers.get("host")
 
 
 def usual(visit: Visit) -> str:

@@ -7,15 +7,18 @@ import os
 import signal
 import socket
 import sys
+from argparse import Namespace
 from contextlib import closing, suppress
 from http.client import HTTPConnection
+from ipaddress import IPv4Interface
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from support.cli.shop_command import page_url, serve
 
 from distinv import new_key
-from distinv.cli.main import main
+from distinv.cli.main import main, make_parser
 from distinv.cli.serving import page, web
 from distinv.credentials import make_claims, write_credential
 from distinv.errors import ConfigError
@@ -130,19 +133,80 @@ def test_taken_port_is_refused_before_a_shop_is_created(tmp_path):
 def test_taken_default_port_is_replaced_with_a_warning(monkeypatch, caplog):
     with socket.create_server(("127.0.0.1", 0)) as taken:
         monkeypatch.setattr(web, "DEFAULT_BIND", str(taken.getsockname()[1]))
-        with page.listen_for_page("") as listening:
+        with page.listen_for_page("", has_key=False) as listening:
             assert listening.getsockname()[0] == "127.0.0.1"
     assert "--web PORT" in caplog.text
 
 
 @pytest.mark.parametrize("address", ["0.0.0.0:0", "[::]:0", "shop.example:0"])
-def test_page_listens_only_on_loopback(monkeypatch, address):
+@pytest.mark.parametrize("options", [(), ("--insecure",)])
+def test_page_without_a_key_listens_only_on_loopback(
+    distinv, tmp_path, monkeypatch, address, options
+):
     monkeypatch.setattr(web, "listen", pytest.fail)
-    with pytest.raises(ConfigError, match="only on loopback"):
-        page.listen_for_page(address)
+    data = tmp_path / "shop"
+    ran = distinv("serve", "--cluster=shop", f"--data={data}", "--web", address, *options)
+    assert ran.status == 2
+    assert "`distinv keygen shop.key`" in ran.err
+    assert "--may office,operate --key shop.key --out owner.key`" in ran.err
+    assert not data.exists()
+
+
+def announce(monkeypatch, *, given, bound, interfaces=(), as_json=False):
+    """Print the page's addresses, for a socket that pretends to listen on the network."""
+    addresses = [IPv4Interface(each) for each in ("127.0.0.1/8", *interfaces)]
+    monkeypatch.setattr(page, "ipv4_interfaces", lambda: addresses)
+    monkeypatch.setattr(page, "current_key", lambda _: b"key")
+    listening = SimpleNamespace(getsockname=lambda: (bound, 8080))
+    monkeypatch.setattr(web, "listen", lambda _: listening)
+    assert page.listen_for_page(given, has_key=True) is listening
+    options = Namespace(web=given, json=as_json)
+    page.PageSupervisor(listening, SimpleNamespace(name="shop"), options, None)._announce()
+
+
+@pytest.mark.parametrize(
+    ("given", "bound", "url", "network_hosts"),
+    [
+        ("0.0.0.0:8080", "0.0.0.0", "http://127.0.0.1:8080", ["192.168.1.20", "10.0.0.5"]),
+        ("[::]:8080", "::", "http://[::1]:8080", ["192.168.1.20", "10.0.0.5"]),
+        ("10.0.0.5:8080", "10.0.0.5", "http://10.0.0.5:8080", ["10.0.0.5"]),
+        ("shop.example:0", "10.0.0.5", "http://10.0.0.5:8080", ["shop.example"]),
+        ("", "127.0.0.1", "http://127.0.0.1:8080", []),
+    ],
+)
+def test_server_lists_the_addresses_for_other_devices(
+    monkeypatch, capsys, caplog, given, bound, url, network_hosts
+):
+    interfaces = "192.168.1.20/24", "169.254.3.4/16", "10.0.0.5/8"
+    announce(monkeypatch, given=given, bound=bound, interfaces=interfaces, as_json=True)
+    event = json.loads(capsys.readouterr().out)
+    assert event["url"] == url
+    assert event["network_urls"] == [f"http://{host}:8080" for host in network_hosts]
+    assert caplog.text.count("no HTTPS") == bool(network_hosts)
+
+
+def test_machine_without_an_address_still_serves_its_page(monkeypatch, capsys):
+    announce(monkeypatch, given="0.0.0.0:8080", bound="0.0.0.0")
+    printed = capsys.readouterr().out
+    assert "open http://127.0.0.1:8080" in printed
+    assert "no network address yet" in printed
+
+
+def test_name_that_resolves_to_loopback_is_not_offered_to_phones(monkeypatch, capsys, caplog):
+    announce(monkeypatch, given="office-pc:8080", bound="127.0.1.1")
+    assert "other devices" not in capsys.readouterr().out
+    assert "office-pc resolves to 127.0.1.1" in caplog.text
+
+
+@pytest.mark.parametrize(("key", "warns"), [(None, True), ("web.key", False)])
+def test_web_command_warns_if_nobody_can_sign_in(caplog, key, warns):
+    options = make_parser().parse_args(["web", "--cluster=shop", "--bind=0.0.0.0:8080"])
+    options.key = key
+    assert web._access(options, "0.0.0.0")["needs_credential"]
+    assert ("distinv keygen" in caplog.text) == warns
 
 
 def test_missing_web_extra_is_named(monkeypatch):
     monkeypatch.setitem(sys.modules, "uvicorn", None)
     with pytest.raises(ConfigError, match=r"distinv\[web\]"):
-        page.listen_for_page("0")
+        page.listen_for_page("0", has_key=False)

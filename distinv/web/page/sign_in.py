@@ -1,0 +1,47 @@
+"""The sign-in form, and the cookie that keeps a visitor's credential. `site` checks it."""
+
+from __future__ import annotations
+
+from starlette.responses import RedirectResponse, Response
+
+from distinv.credentials import CREDENTIAL_PREFIX, read_credential
+from distinv.errors import ConfigError
+from distinv.web.page import chosen_location
+from distinv.web.page.visit import CREDENTIAL_COOKIE, Visit
+
+FORM_BYTES_MAX = 16 << 10
+_STAY_S = 30 * 24 * 3600
+
+
+async def show_form(visit: Visit) -> Response:
+    """Show the form that a QR code opens. page.js fills in the credential from the fragment."""
+    return visit.render("sign_in", replaced=_name_in_cookie(visit))
+
+
+def _name_in_cookie(visit: Visit) -> str:
+    """Return the name under which the browser has signed in, or "". No server confirms it."""
+    token = visit.request.cookies.get(CREDENTIAL_COOKIE, "")
+    try:
+        return read_credential(f"{CREDENTIAL_PREFIX}{token}".encode(), "the cookie").claims.name
+    except ConfigError:
+        return ""
+
+
+def token_in_form(visit: Visit) -> str:
+    text = visit.form.get("credential", "").replace("\0", "")  # The file may be in UTF-16.
+    return "".join(text.rpartition(CREDENTIAL_PREFIX)[2].partition("#")[0].split())
+
+
+async def remember(visit: Visit) -> Response:
+    """Keep the form's credential in the browser, once a server has accepted it."""
+    visit.work_at(visit.workplace or chosen_location.usual(visit))
+    response = visit.redirect("/")
+    age_s = _STAY_S if "stay" in visit.form else None
+    visit.set_cookie(response, CREDENTIAL_COOKIE, token_in_form(visit), age_s)
+    return response
+
+
+async def sign_out(visit: Visit) -> Response:
+    response = RedirectResponse(visit.plain_url("/"), 303)
+    visit.set_cookie(response, CREDENTIAL_COOKIE, "", 0)
+    return response
