@@ -26,6 +26,7 @@ from distinv.inventory.database.schema import (
     WAL_PAGES_MAX,
     Template,
     open_database,
+    open_private,
 )
 from distinv.inventory.database.snapshot import Snapshot, serialize, snapshot_of, write_snapshot
 
@@ -39,7 +40,14 @@ class StoreConnection:
 
     file: StoreFile | None = None
 
-    def __init__(self, path: str, *, durable: bool, template: Template | None = None) -> None:
+    def __init__(
+        self,
+        path: str,
+        *,
+        durable: bool,
+        template: Template | None = None,
+        is_private: bool = False,
+    ) -> None:
         """Open the store, or raise StorageError. For the options, see `schema.open_database`."""
         self._path = path
         self.fatal_error: DistinvError | None = None
@@ -53,7 +61,9 @@ class StoreConnection:
         self.file = None if path == MEMORY else StoreFile(path)
         self._is_durable = durable
         try:
-            self.database = open_database(path, durable=durable, template=template)
+            self.database = open_database(
+                path, durable=durable, template=template, is_private=is_private
+            )
             if self.file is not None:
                 self.file.watch(self.database)
                 self._opened_version = self._data_version()
@@ -200,7 +210,7 @@ class StoreConnection:
         return write
 
     def copy_to(self, path: Path) -> None:
-        """Copy the committed state to a new file. Raises StorageError or OSError.
+        """Copy the committed state to a new, private file. Raises StorageError or OSError.
 
         A file is read through a second connection, so other threads can keep using the store, but
         must not close it. A store in memory must not be used meanwhile.
@@ -208,7 +218,7 @@ class StoreConnection:
         self.check_usable()
         if self.file is None:
             try:
-                with closing(sqlite3.connect(path)) as copy:
+                with closing(open_private(path)) as copy:
                     self.database.backup(copy)
             except sqlite3.Error as error:
                 raise StorageError(f"the copy {path} cannot be written: {error}") from error

@@ -41,13 +41,13 @@ class UnappliedEntries:
     """Whether further entries are or may be unreadable."""
 
     def apply_to(self, copy: Path) -> None:
-        """Apply the entries to a copy of the store. Raises StorageError.
+        """Apply the entries to a private copy of the store. Raises StorageError.
 
         The copy must have been made after the entries were read.
         """
         if not self.entries:
             return
-        with reporting_crashes(), closing(StateMachine(str(copy))) as machine:
+        with reporting_crashes(), closing(StateMachine(str(copy), is_private=True)) as machine:
             missing = [entry for entry in self.entries if entry.index > machine.position.index]
             if not follows(machine.position, missing):
                 raise StorageError("the store was replaced while it was being copied; try again")

@@ -49,7 +49,7 @@ from distinv.inventory.database.contents import (
 )
 from distinv.inventory.database.file import sync_directory, sync_file
 from distinv.inventory.database.file_checksum import verify_checksum
-from distinv.inventory.database.schema import open_second
+from distinv.inventory.database.schema import open_private
 from distinv.inventory.ledger.ledger import ledger_page
 from distinv.inventory.ledger.ledger_blocks import LedgerReader
 from distinv.inventory.ledger.ledger_facts import LedgerFacts
@@ -228,7 +228,7 @@ def _state_of(path: Path) -> StoreState:
 def _mark_as_archive(copy: Path, before: int) -> None:
     """Mark the file. A live store or a rotating backup must never pass for an archive."""
     try:
-        with closing(open_second(str(copy))) as database:
+        with closing(open_private(copy)) as database:
             state = replace(read_state(database), archived_before=before)
             write_state(database, state)
             database.execute("PRAGMA journal_mode = DELETE")  # The data must not stay in a log.

@@ -67,7 +67,7 @@ def _is_bug(error: Exception) -> bool:
 
 
 def find_crash(store: Path, entries: Sequence[Entry]) -> Crash | None:
-    """Try the entries that follow a store's position, without changing the store."""
+    """Try the entries that follow a private store's position, without changing the store."""
     if not entries:
         return None
     crash = _try(store, entries, write_each=False)
@@ -78,7 +78,7 @@ def find_crash(store: Path, entries: Sequence[Entry]) -> Crash | None:
 
 
 def _try(store: Path, entries: Sequence[Entry], *, write_each: bool) -> Crash | None:
-    machine = StateMachine(str(store))
+    machine = StateMachine(str(store), is_private=True)
     try:
         for entry in tracked("trying the journal", entries, lambda: len(entries)):
             try:

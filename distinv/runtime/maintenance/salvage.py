@@ -192,7 +192,8 @@ def _salvage(source: Path, copy: Path, made: Path) -> Salvaged:
 def _from_intact_rows(source: Path, copy: Path, state: StoreState, made: Path) -> Salvaged:
     """Rebuild the store from the intact rows of `copy`, and apply the journal's later entries."""
     backlog = _backlog_of(source, state)
-    with closing(schema.open_database(str(made), durable=False)) as database, database:
+    database = schema.open_database(str(made), durable=False, is_private=True)
+    with closing(database), database:
         database.execute("BEGIN")
         database.execute(f"PRAGMA user_version = {SCHEMA_OF_PROTOCOL[state.protocol]}")
         rebuild = Rebuild(database, state, copy_remains(copy, state, database))
@@ -205,7 +206,7 @@ def _from_intact_rows(source: Path, copy: Path, state: StoreState, made: Path) -
         )
     if not rebuild.can_replay:
         # A history with gaps no longer adds up to the stock, so later checks need a new start.
-        with closing(schema.open_second(str(made))) as database, database:
+        with closing(schema.open_private(made)) as database, database:
             database.execute("BEGIN")
             _restart_history(database)
     recount = [(sku, location, units) for (sku, location), units in rebuild.recount.items()]
@@ -288,7 +289,7 @@ def _apply_exactly(backlog: UnappliedEntries, made: Path, rebuild: Rebuild) -> b
     Clients may have been told the original outcomes, so the salvaged store must not have others.
     """
     has_exact_state = _has_exact_state(rebuild)
-    with closing(StateMachine(str(made))) as machine:
+    with closing(StateMachine(str(made), is_private=True)) as machine:
         for entry in backlog.entries:
             for applied in machine.apply(entry):
                 if _may_differ(applied, rebuild, has_exact_state):

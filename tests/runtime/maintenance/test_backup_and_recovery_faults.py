@@ -235,7 +235,7 @@ def test_backup_on_a_full_disk_fails_and_is_removed(
 
     def small(path: Any, **options: Any) -> sqlite3.Connection:
         database = connect(path, **options)
-        if not options.get("uri"):
+        if "mode=ro" not in str(path):
             database.execute("PRAGMA max_page_count = 1")
         return database
 
