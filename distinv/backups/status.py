@@ -23,6 +23,8 @@ class BackupStatus(msgspec.Struct, frozen=True):
     """Number of backups that are exempt from rotation, because the data lacks their history."""
     has_lost_history: bool = False
     """Whether backups have been made exempt since the server started."""
+    is_disk_missing: bool = False
+    """Whether the folder used to be on another disk, which no longer seems to be mounted."""
 
     def is_overdue(self, now: datetime) -> bool:
         return self.overdue_at is not None and now > self.overdue_at

@@ -275,9 +275,15 @@ async def test_unmounted_disk_is_not_replaced_by_its_mount_point(shop, monkeypat
             mounted.undo()
             await shop.trade(days=1)
     assert "no longer mounted" in shop.backups.status.problem
-    assert not shop.folder.exists()
     async with shop.open():
         await shop.trade(days=1)
+        assert shop.backups.status.is_disk_missing
+        assert shop.backups.status.problem.endswith(f"delete {shop.data / 'backups-disk'}")
+        assert not shop.folder.exists()
+        (shop.data / "backups-disk").unlink()
+        await shop.trade(days=1)
+    assert (shop.backups.status.problem, shop.backups.status.is_disk_missing) == ("", False)
+    assert shop.files()
     assert caplog.text.count("on the same disk as the data") == 1
 
 

@@ -13,6 +13,7 @@ from pathlib import Path
 from distinv.storage.segments import is_segment_file
 
 JOURNAL = "journal"
+BACKUPS_DISK = "backups-disk"
 _SQLITE_SUFFIX = r"(-wal|-shm|-journal)?"
 OUTGOING_SNAPSHOT = re.compile(rf"snapshot-[1-9]\d{{0,6}}\.sqlite3(\.part)?{_SQLITE_SUFFIX}")
 """The number counts the snapshots of one process, so a date is not such a number."""
@@ -23,7 +24,8 @@ _DATA_FILE = re.compile(
 )
 """The files that hold or describe the server's copy of the cluster's data."""
 _PERMANENT_FILE = re.compile(
-    r"lock|(keyring|cluster-membership|never-vote|server-addresses|watched-copies)(\.new)?|up-to-date"
+    r"lock|up-to-date"
+    r"|(keyring|cluster-membership|never-vote|server-addresses|watched-copies|backups-disk)(\.new)?"
 )
 """The files that stay when the server starts over."""
 

@@ -29,7 +29,7 @@ from distinv.inventory.database.file import sync_directory
 from distinv.runtime.compat.older_data_dirs import learn_voters_at_rest
 from distinv.runtime.data_dir.applied_file import applied_index
 from distinv.runtime.data_dir.keyring_file import KEYRING_FILE
-from distinv.runtime.data_dir.own_files import JOURNAL, foreign_paths
+from distinv.runtime.data_dir.own_files import BACKUPS_DISK, JOURNAL, foreign_paths
 from distinv.runtime.maintenance.copies import copy_at_rest
 from distinv.runtime.maintenance.new_cluster import create_data_dir, not_mounted, resolved
 from distinv.runtime.maintenance.ownership import give, inherit_owner, keep_owner
@@ -280,6 +280,8 @@ def _prepare(data_dir: Path, folder: Path) -> None:
         # Without the keyring, the server would accept a dropped key again.
         if (data_dir / KEYRING_FILE).exists():
             copy_file(data_dir / KEYRING_FILE, made / KEYRING_FILE)
+        with suppress(OSError):  # Only a server with backups on another disk has this file.
+            copy_file(data_dir / BACKUPS_DISK, made / BACKUPS_DISK)
         keep_owner(data_dir, made)
         # The server's user must be able to detect an interrupted recovery.
         give(staged, like=data_dir)
