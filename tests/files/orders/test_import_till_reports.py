@@ -104,3 +104,42 @@ def test_ignored_column_that_names_a_new_branch_gets_a_note(shop, tmp_path):
     path.write_text("Order,SKU,Qty,Location\nT2,MUG,2,Corner Shop\nT3,MUG,1,Harbour\n")
     notes = shop.import_file(path, kind="orders", layout=layout, dry_run=True).notes
     assert any("names the location 'harbour'" in note for note in notes)
+
+
+def test_report_by_item_is_first_asked_only_for_its_quantity(shop, tmp_path):
+    path = tmp_path / "report.csv"
+    path.write_text(LOYVERSE.format(back=0))
+    with pytest.raises(AnswerNeeded) as raised:
+        shop.import_file(path, kind="orders")
+    assert [question.subject for question in raised.value.questions] == ["quantity"]
+
+
+WOOCOMMERCE_PRODUCTS = """\
+Product title,SKU,Items sold,N. Revenue,Orders,Category,Variations,Status,Stock
+Blue mug,MUG,{sold},45,3,Kitchen,0,In stock,25
+Egg cup,CUP,3,9,3,Kitchen,2,N/A,N/A
+"""
+WOOCOMMERCE_VARIATIONS = """\
+Product / Variation title,SKU,Items sold,Net sales,Orders,Status,Stock
+Mug - Blue,MUG,{sold},45.00,3,Out of stock,0
+Cup - Egg,CUP,3,9.00,3,In stock,4
+"""
+
+
+@pytest.mark.parametrize("text", [WOOCOMMERCE_PRODUCTS, WOOCOMMERCE_VARIATIONS])
+def test_woocommerce_report_is_booked_each_week_without_order_numbers(shop, tmp_path, text):
+    path = tmp_path / "report.csv"
+    path.write_text(text.format(sold=5))
+    report, (question,) = import_with_answers(shop, path)
+    assert [answer.options for answer in question.answers] == [{"unnumbered_sales": True}]
+    path.write_text(text.format(sold=4))
+    shop.import_file(path, kind="orders", layout=report.layout)
+    assert (shop.available("MUG"), shop.available("CUP")) == (31, 34)
+
+
+def test_woocommerce_report_with_a_further_column_is_read_like_any_file(shop, tmp_path):
+    path = tmp_path / "report.csv"
+    path.write_text("Date,SKU,Items sold,Net sales,Orders,Variations\n2026-03-02,MUG,5,45.00,3,0\n")
+    columns = {"Items sold": "quantity"}
+    report = shop.import_file(path, kind="orders", unnumbered_sales=True, columns=columns)
+    assert report.columns["Date"] == "date"
