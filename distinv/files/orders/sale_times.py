@@ -77,6 +77,19 @@ def sale_time(day: str, used_us: int | None) -> SaleTime:
     return SaleTime((used,))
 
 
+def days_of(lines: Iterable[SaleLine]) -> list[date]:
+    """Return the readable days of one file in ascending order.
+
+    For dates such as 03/02, the order of day and month is the one that gives the shorter period.
+    """
+    times = {line.time for line in lines if line.time.spans}
+    if not times:
+        return []
+    day_first = sorted({_local_day(each.spans[0].start_us) for each in times})
+    month_first = sorted({_local_day(each.spans[-1].start_us) for each in times})
+    return min(day_first, month_first, key=lambda days: days[-1] - days[0])
+
+
 def _span_around(time_us: int) -> TimeSpan:
     """Return the day, minute or second that an instant stands for."""
     local = datetime_of(time_us).astimezone()
