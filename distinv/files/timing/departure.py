@@ -23,6 +23,7 @@ from distinv.files.doubts import is_acknowledged
 from distinv.files.questions import asking, for_column
 from distinv.files.reading.import_rows import ImportRow
 from distinv.files.reading.table import Table
+from distinv.files.suggesting.columns import system_of
 from distinv.files.timing.choices import AS_OF_NOW, DAY_END, Choice, answers_for
 from distinv.files.timing.columns import TimeColumn, time_columns
 from distinv.files.timing.dating import choices_for, chosen_column
@@ -49,6 +50,11 @@ _UNCLEAR = Message(
 _WHICH_COLUMN = Message(
     "Choose the shipping date if that count or list included the goods of unshipped orders, and "
     "the order date if it left them out."
+)
+_SHOPIFY = "a Shopify order export"
+_SHOPIFY_ADVICE = Message(
+    "If your stock list was Shopify’s inventory export with all states, it includes the unshipped "
+    "orders: choose “Fulfilled at”."
 )
 
 Movements: TypeAlias = Callable[[], Iterable[Sequence[ImportRow]]]
@@ -100,6 +106,7 @@ class DepartureCheck:
         self._is_dated = False
         self._has_empty_column = False
         self._has_several_columns = False
+        self._offers_shopify_shipping_date = False
         self._precedes_count = False
         self._readings_differ = False
 
@@ -128,6 +135,9 @@ class DepartureCheck:
             text = _COUNT_DECIDES
         else:
             text = _NO_COUNT
+        if self._offers_shopify_shipping_date:
+            separator = ". " if text is _NO_COUNT else " "  # Only that text lacks a full stop.
+            text = join_messages(separator, [text, _SHOPIFY_ADVICE])
         answers = [reading.answer for reading in self._readings]
         return Question(DEPARTURE, "", text, (*answers, self._now))
 
@@ -148,6 +158,9 @@ class DepartureCheck:
         self._now = Answer(AS_OF_NOW, {"times": ignoring})
         for column in columns:
             self._readings += self._readings_of(column, now_us, names_column=len(columns) > 1)
+        if any(reading.label == "Fulfilled at" for reading in self._readings):
+            system = system_of(table.headings)
+            self._offers_shopify_shipping_date = system is not None and system.name == _SHOPIFY
         self._order_dates = _order_dates(self._readings, table, now_us)
         is_confirmed = any(is_acknowledged(column.label, table.layout) for column in columns)
         self._has_answer = is_confirmed or bool(choices_for(table, columns))

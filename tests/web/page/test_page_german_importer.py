@@ -38,6 +38,7 @@ _NEVER_ON_THE_PAGE = re.compile(
             r"column | \((negative|removed|subheading)\)",  # The syntax of layouts.
             r" - at `\$\.",  # The syntax of msgspec's errors.
             r"auf lager|[\w ]+\n[\w\s]+",  # Vocabulary.
+            r"a Shopify order export|Fulfilled at",  # These identify a format and its heading.
             SkipRule().reason,  # This is passed to `term`.
             r" with `|choose one of | similar answers|; or ",  # Advice about options.
         ]

@@ -68,3 +68,13 @@ async def test_departure_question_says_how_to_choose_among_columns(tab):
     text = await preview(tab, f"Order,Zorp,SKU,Quantity\n1,{ago(6)},MUG,3")
     assert "the file does not settle it" in text
     assert ADVICE not in text
+
+
+@pytest.mark.parametrize("ordered_days", [6, 4])
+async def test_departure_question_names_shopifys_shipping_date(tab, ordered_days):
+    advice = ". If your stock list was Shopify’s inventory export with all states"
+    dates = f"{ago(3)},{ago(ordered_days)}"
+    assert advice in await preview(tab, f"{SHOPIFY}#1,paid,fulfilled,{dates},3,MUG,fulfilled,")
+    text = await preview(tab, f"Order,Fulfilled at,Created at,SKU,Quantity\n1,{dates},MUG,3")
+    assert "When did these goods leave?" in text
+    assert advice not in text
