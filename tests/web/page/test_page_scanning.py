@@ -139,6 +139,23 @@ async def test_unknown_barcode_is_assigned_without_losing_lines(shop):
     assert elsewhere.headers["location"] == "/?code=X"
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("code", "warns"),
+    [
+        ("14006381333938", True),
+        ("(01)14006381333938(10)LOT7", True),
+        ("04006381333931", False),
+        ("94006381333934", False),
+        ("4006381333931", False),
+        ("14006381333930", False),
+    ],
+)
+async def test_barcode_form_warns_of_the_code_of_a_case(shop, code, warns):
+    screen = await visit(shop, f"/ui/barcode?code={code}")
+    assert ("usually that of a case" in screen.text) == warns
+
+
 async def test_full_list_names_the_scans_that_it_leaves_out(shop, monkeypatch):
     monkeypatch.setattr(draft, "LINES_MAX", 2)
     screen = await (await visit(shop)).scan("MUG", '"><i>', "LATE", "MUG")
