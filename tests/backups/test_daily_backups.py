@@ -281,6 +281,11 @@ async def test_unmounted_disk_is_not_replaced_by_its_mount_point(shop, monkeypat
         assert shop.backups.status.problem.endswith(f"delete {shop.data / 'backups-disk'}")
         assert not shop.folder.exists()
         (shop.data / "backups-disk").unlink()
+        shop.folder.parent.rmdir()
+        await shop.wait(timedelta(minutes=1))
+        assert shop.backups.status.problem
+        assert not shop.backups.status.is_disk_missing, "the page would name the deleted file"
+        shop.folder.parent.mkdir()
         await shop.trade(days=1)
     assert (shop.backups.status.problem, shop.backups.status.is_disk_missing) == ("", False)
     assert shop.files()
