@@ -27,9 +27,14 @@ class SignInCode:
     rows: list[str]
 
     def show(self) -> None:
-        # The code comes last, so that all of it is on the screen.
+        # The code comes last, so that no other text pushes it off the screen.
         say(*self.remarks)
         say_white_on_black(self.rows)
+        width = len(self.rows[0])
+        height = len(self.remarks) + len(self.rows) + 2  # The hint and the prompt take two lines.
+        window = shutil.get_terminal_size()
+        if sys.stdout.isatty() and (window.columns < width or window.lines < height):
+            say(f"Enlarge the window to {width} columns and {height} lines to see all of it.")
 
 
 def make_code(credential: Credential, url: str) -> SignInCode:
@@ -49,9 +54,6 @@ def make_code(credential: Credential, url: str) -> SignInCode:
     host = urlsplit(page).hostname or ""
     if host == "localhost" or is_loopback(host):
         remarks.append(f"Other devices cannot open {host}. For a phone, pass {_EXAMPLE}.")
-    width = len(rows[0])
-    if sys.stdout.isatty() and shutil.get_terminal_size().columns < width:
-        remarks.append(f"Widen the terminal to {width} columns, or the code cannot be scanned.")
     return SignInCode(remarks, rows)
 
 
@@ -71,7 +73,7 @@ def _page_address(url: str) -> str:
     if canonical_host(host) in _WILDCARDS:
         raise ConfigError(f"a phone cannot open the wildcard address {host}; pass {_EXAMPLE}")
     # An address that was copied from a browser names a view, as in /stock/ui/scan?location=a.
-    prefix = parts.path.partition("/ui/")[0].rstrip("/")
+    prefix = f"{parts.path}/".partition("/ui/")[0].rstrip("/")
     return f"{parts.scheme}://{parts.netloc}{prefix}"
 
 

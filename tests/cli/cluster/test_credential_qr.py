@@ -48,6 +48,7 @@ def test_code_and_file_hold_the_same_credential(distinv, tmp_path):
     ("url", "page"),
     [
         (f"{URL}/", URL),
+        (f"{URL}/ui", URL),
         (f" {URL}/?location=back#main", URL),
         ("HTTPS://shop.example/stock/", "https://shop.example/stock"),
         ("https://shop.example/stock/ui/scan?kind=sale", "https://shop.example/stock"),
@@ -98,12 +99,15 @@ def test_loopback_address_gets_a_remark(distinv):
     assert "Other devices cannot open 127.0.0.1" in distinv(*arguments("http://127.0.0.1:8080")).out
 
 
-@pytest.mark.parametrize(("columns", "is_narrow"), [(80, False), (40, True)])
-def test_terminal_gets_explicit_colors(distinv, monkeypatch, columns, is_narrow):
+@pytest.mark.parametrize(
+    ("columns", "lines", "fits"), [(80, 40, True), (40, 40, False), (80, 24, False)]
+)
+def test_terminal_gets_explicit_colors(distinv, monkeypatch, columns, lines, fits):
     monkeypatch.setattr(sys.stdout, "isatty", lambda: True)
     monkeypatch.setenv("COLUMNS", str(columns))
-    printed = distinv(*arguments()).out
+    monkeypatch.setenv("LINES", str(lines))
+    printed, hint, _ = distinv(*arguments()).out.partition("Enlarge the window")
     rows = [line for line in printed.splitlines() if "█" in line]
     assert all(row.startswith("\x1b[38;5;231;48;5;16m") and row.endswith("\x1b[0m") for row in rows)
     assert decode(printed).startswith(URL)
-    assert ("Widen the terminal" in printed) == is_narrow
+    assert bool(hint) != fits

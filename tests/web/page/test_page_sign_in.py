@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 from support.web.asgi_shop import KEY
+from support.web.tab import Tab
 
 from distinv.credentials import make_claims, write_credential
 from distinv.testing import jumping_clock
@@ -42,6 +43,15 @@ async def test_revoked_cookie_does_not_make_a_new_code_look_rejected(shop):
     answer = await shop.get("/ui/sign-in")
     assert answer.status == 200
     assert b"not accepted" not in answer.body
+
+
+async def test_sign_in_can_be_repeated_after_an_outage(shop):
+    tab = Tab(shop.app)
+    await shop.cluster.crash(*shop.cluster.servers)
+    await tab.post("/ui/sign-in", credential=write_credential(ANN).split()[-1], stay="yes")
+    assert "Try again in a moment" in tab.text
+    await shop.cluster.start(*shop.cluster.servers)
+    assert "Sign out <ann>" in await tab.press("Sign in")
 
 
 async def test_sign_in_form_is_limited_to_16_kib(shop):
