@@ -21,9 +21,10 @@ def anyio_backend():
     return jumping_clock("asyncio")
 
 
-def test_labels_in_the_guide_exist_on_the_live_page():
+@pytest.mark.parametrize("guide", ["page.md", "web-shop.md"])
+def test_labels_in_the_guide_exist_on_the_live_page(guide):
     labels = tomllib.loads((ROOT / "distinv/web/page/de.toml").read_text("utf-8"))
-    text = " ".join(GUIDE.read_text("utf-8").split())
+    text = " ".join((DOCS / "use" / guide).read_text("utf-8").split())
     quoted = set(re.findall(r'"(.*?)…?"', text))
     assert quoted
     assert quoted - labels.keys() == set()

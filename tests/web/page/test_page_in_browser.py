@@ -12,6 +12,7 @@ from anyio.from_thread import start_blocking_portal
 from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import expect, sync_playwright
 from support.web.browser_shop import FULL_BROWSER, launch
+from support.web.web_shops import SHOPIFY, rows_of, shopify_row
 
 from distinv import sync
 from distinv.testing.processes import ServerProcesses
@@ -439,3 +440,37 @@ def test_other_answer_to_a_doubt_needs_a_new_preview(shop, page):
     book.click()
     expect(page.locator("#booked")).to_be_visible()
     assert shop.client.level("TEE").on_hand == 4
+
+
+def test_large_file_for_the_web_shop_is_downloaded_and_the_tick_is_not_kept(shop, browser):
+    """The preview holds the file in a link, whose length a browser could limit."""
+    rows = shopify_row("MUG", 9_000).replace("A mug", "x" * 90_000)
+    rows = [rows.replace("High Street", f"branch {number}") for number in range(50)]
+    for number in range(50):
+        shop.client.put_location(f"branch {number}")
+    page = browser.new_page(viewport={"width": 390, "height": 844})
+    try:
+        page.goto(f"{shop.url}/ui/files")
+        page.get_by_role("link", name="Send the stock to your web shop").click()
+        assert Axe().run(page).violations_count == 0
+        export = {
+            "name": "a.csv",
+            "mimeType": "text/csv",
+            "buffer": (SHOPIFY + "".join(rows)).encode(),
+        }
+        page.locator("[name=file]").set_input_files(export)
+        page.locator("[name=has_all_orders]").check()
+        page.get_by_role("button", name="Show the preview").click()
+        with page.expect_download() as download:
+            page.get_by_role("link", name="Download the file").click()
+        written = rows_of(download.value.path().read_text())
+        assert [row["On hand (new)"] for row in written] == ["0"] * 50
+        assert download.value.suggested_filename.startswith("stock-for-shopify-20")
+        assert page.evaluate("document.documentElement.scrollWidth") <= 390
+        assert Axe().run(page).violations_count == 0
+        page.go_back()
+        expect(page.locator("[name=has_all_orders]")).not_to_be_checked()
+    finally:
+        page.close()
+        for number in range(50):
+            shop.client.delete_location(f"branch {number}")

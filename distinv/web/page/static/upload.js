@@ -18,6 +18,11 @@ function showTicksOfKind() {
 byId("upload")?.addEventListener("change", showTicksOfKind);
 addEventListener("pageshow", showTicksOfKind);
 
+// A tick that vouches for one file must not return with the Back button.
+addEventListener("pageshow", () => {
+  for (const tick of document.querySelectorAll("[data-never-kept]")) tick.checked = false;
+});
+
 // After a change, the next step is a new preview. The server enforces that, so this is only a hint.
 byId("preview")?.addEventListener("input", () => {
   for (const button of byId("preview-actions").querySelectorAll("button")) {

@@ -1,0 +1,189 @@
+"""Read the stock export of Shopify or WooCommerce, and write the file that it imports.
+
+Unlike the importer, this module accepts only the CSV that the web shop wrote. A file that has been
+through a spreadsheet may name other items, and its cells go back to the web shop unchanged.
+"""
+
+from __future__ import annotations
+
+import csv
+import io
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from typing import NamedTuple
+
+from attrs import frozen
+
+from distinv._util.messages import Message
+from distinv.errors import InvalidRequest
+from distinv.files.parsing.cells import SEPARATORS
+from distinv.files.reading.cell_formats import clean
+from distinv.files.suggesting.systems import System, systems
+from distinv.files.words import heading_of
+
+ROWS_MAX = 1_000_000
+_CELL_CHARS_MAX = 100_000
+"""A length that is just below the `csv` module's limit, which belongs to the whole process."""
+_QUOTED_CELL = re.compile(r'"(?:[^"]++|"")*+"')
+_WHOLE_NUMBER = re.compile(r"-?[0-9]{1,15}")
+
+
+class Figures(NamedTuple):
+    offered: int
+    """The units that are on sale. Backorders make the figure negative."""
+    unshipped: int = 0
+    """The ordered units that the web shop still counts as on hand."""
+    unavailable: int = 0
+    """The units that the web shop counts as on hand, but does not offer, such as damaged ones."""
+
+
+@frozen
+class Listing:
+    """One row of an export: a product or a variant, at one location."""
+
+    row: int
+    """The row's number, in which the headings are row 1."""
+    sku: str
+    name: str
+    location: str
+    is_tracked: bool
+    """Whether the web shop counts this stock. Writing a figure would switch that on."""
+    figures: Figures | None
+    """None if the row has no figures, or one that is not a whole number."""
+    has_variations: bool
+
+
+class ShopExport:
+    """An export, whose rows are in `listings`. Raises InvalidRequest for any other file."""
+
+    def __init__(self, content: bytes) -> None:
+        self._text = _decode(content)
+        rows = _rows(self._text)
+        _, self._headings = next(rows, (0, []))
+        system = _system_of(self._headings)
+        self.web_shop = system.web_shop
+        self._untracked = system.untracked
+        self._columns = _find_columns(system, self._headings)
+        self.listings = [self._listing(number, cells) for number, cells in rows]
+
+    def locations(self) -> list[str]:
+        """Return the locations of the rows that can be sent. WooCommerce's only one is ""."""
+        return sorted({each.location for each in self.listings if each.sku and each.figures})
+
+    def file_with(self, on_hand: Mapping[int, int]) -> bytes:
+        """Return a file with only these rows, given by number, and their new figures."""
+        sku_column = self._columns["sku"]
+        figure_column = self._columns["on_hand"]
+        kept: Sequence[int] = range(len(self._headings))
+        if self.web_shop == "WooCommerce":
+            kept = sku_column, figure_column  # Other columns would revert prices, for example.
+        text = io.StringIO()
+        writer = csv.writer(text)
+        writer.writerow([self._headings[column] for column in kept])
+        for number, cells in _rows(self._text):
+            if number in on_hand:
+                cells[figure_column] = str(on_hand[number])
+                writer.writerow([cells[column] for column in kept])
+        # A byte order mark would hide the first heading from WooCommerce's importer.
+        return text.getvalue().encode()
+
+    def _listing(self, number: int, cells: Sequence[str]) -> Listing:
+        # WooCommerce leaves out the last cells of a row if only later products have those columns.
+        if not max(self._columns.values()) < len(cells) <= len(self._headings):
+            raise _unsuitable(Message("row {row} does not fit the headings", row=number))
+        if cells[self._columns["sku"]].startswith('="'):
+            raise _unsuitable(Message("the SKU in row {row} is a formula", row=number))
+        row = {role: clean(cells[column]) for role, column in self._columns.items()}
+        texts = [row[role] for role in Figures._fields if role in row]
+        is_readable = all(map(_WHOLE_NUMBER.fullmatch, texts))
+        return Listing(
+            row=number,
+            sku=row["sku"],
+            name=row.get("name", ""),
+            location=row.get("location", ""),
+            is_tracked=any(texts) and row["offered"].lower() != self._untracked,
+            figures=Figures(*map(int, texts)) if is_readable else None,
+            # The type can be "variable", "variable, virtual" or "variable-subscription".
+            has_variations="variable" in row.get("type", "").lower(),
+        )
+
+
+def _decode(content: bytes) -> str:
+    not_text = _unsuitable(Message("the file is a workbook, or its encoding is not UTF-8"))
+    try:
+        text = content.decode("utf-8-sig")
+    except UnicodeDecodeError:
+        raise not_text from None
+    first_line = text.partition("\n")[0]
+    if "\0" in first_line:  # UTF-16 without a byte order mark can pass for UTF-8.
+        raise not_text
+    if max(SEPARATORS, key=first_line.count) != ",":
+        raise _unsuitable(Message("the file's separator is not a comma"))
+    # Only a description is that long, and no description goes back to the web shop.
+    return _QUOTED_CELL.sub(lambda cell: cell[0] if len(cell[0]) < _CELL_CHARS_MAX else "", text)
+
+
+def _rows(text: str) -> Iterator[tuple[int, list[str]]]:
+    """Yield the number and the cells of each row that is not empty."""
+    number = 0
+    try:
+        for number, cells in enumerate(csv.reader(io.StringIO(text, newline=""), strict=True), 1):
+            if number > ROWS_MAX:
+                raise InvalidRequest(
+                    Message(
+                        "the export has more than {limit:,} rows; export fewer products at a time",
+                        limit=ROWS_MAX,
+                    )
+                )
+            if any(map(str.strip, cells)):
+                yield number, cells
+    except csv.Error:
+        raise _unsuitable(Message("row {row} is not valid CSV", row=number + 1)) from None
+
+
+def _system_of(headings: Sequence[str]) -> System:
+    names = set(map(heading_of, headings))
+    for system in systems():
+        if system.web_shop and system.has_markers_in(names):
+            return system
+    raise _unsuitable(Message("the first row does not have the headings of a stock export"))
+
+
+def _find_columns(system: System, headings: Sequence[str]) -> dict[str, int]:
+    """Return the position of each role's column. `on_hand` is the one to write."""
+    if any(heading != heading.strip() for heading in headings):
+        # The headings go back to the web shop, which might not recognize them.
+        raise _unsuitable(Message("the headings have spaces around them"))
+    normalized = [heading_of(heading) for heading in headings]
+    columns = {}
+    for role in "sku", "name", "location", "type", "on_hand":
+        found = [name for name in system.columns.get(role, ()) if name in normalized]
+        if found:
+            columns[role] = normalized.index(found[0])
+    if not system.states:  # WooCommerce has only one figure.
+        if "on_hand" not in columns:
+            raise _missing("Stock")
+        columns["offered"] = columns["on_hand"]
+        return columns
+    lowered = [heading.lower() for heading in headings]
+    for role, candidates in system.states.items():
+        found = [name.lower() for name in candidates if name.lower() in lowered]
+        if not found:
+            raise _missing(candidates[0])
+        columns[role] = lowered.index(found[0])
+    return columns
+
+
+def _missing(heading: str) -> InvalidRequest:
+    return _unsuitable(Message("the column {name!r} is missing", name=heading))
+
+
+def _unsuitable(cause: str) -> InvalidRequest:
+    return InvalidRequest(
+        Message(
+            "{cause}. Upload the CSV of Shopify's inventory with all states, or of WooCommerce's "
+            "products, as the web shop wrote it. Do not save it in a spreadsheet, which turns the "
+            "SKU 00417 into another item's 417.",
+            cause=cause,
+        )
+    )
