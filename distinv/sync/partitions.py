@@ -9,9 +9,10 @@ from typing import Any, TypeVar
 from distinv._util.wrong_with import refuses
 from distinv.api.backend import Backend, Export, backend_of
 from distinv.api.paging import AsyncStream, Ends, QueryAfter
+from distinv.client.client import InventoryClient as AsyncClient
 from distinv.model import Change, Cursor, ExportReport, Line, Lines, Page, Progress
 from distinv.partitions import client as partitioned
-from distinv.sync.client import InventoryClient, ThreadBackend, Threaded, borrow
+from distinv.sync.client import InventoryClient, ThreadBackend, Threaded, borrow, with_anchored_key
 from distinv.sync.partition_methods import PartitionMethods
 
 T = TypeVar("T")
@@ -29,11 +30,17 @@ class _PartitionedThreadBackend(ThreadBackend[partitioned.PartitionedClient]):
         self._clusters: dict[object, Backend] = {}
         """One blocking backend for each partition's client, because callers use them as keys."""
 
-    def cluster_of(self, sku: str) -> Backend:
+    def borrow(self, client: AsyncClient, owner: object = None) -> InventoryClient:
+        """Wrap a partition's open client. A forked process connects with the same settings."""
         connection = self.connection()
-        client = connection.client.partition(sku)
+        index = connection.client.partitions.index(client)
+        make = self._make  # A reference to `self` would delay the closing of a dropped client.
+        return borrow(client, connection.portal, owner, lambda: make().partitions[index])
+
+    def cluster_of(self, sku: str) -> Backend:
+        client = self.connection().client.partition(sku)
         if client not in self._clusters:
-            self._clusters[client] = backend_of(borrow(client, connection.portal))
+            self._clusters[client] = backend_of(self.borrow(client))
         return self._clusters[client]
 
     async def query_page(
@@ -69,11 +76,17 @@ class PartitionedClient(Threaded[partitioned.PartitionedClient], PartitionMethod
         PluginError: A plugin is unknown or invalid.
     """
 
+    _backend: _PartitionedThreadBackend
+
     def __init__(
         self, partitions: Sequence[str], *, backend: str = "asyncio", **settings: Any
     ) -> None:
         kept = partitioned.reusable(settings)
+        make: Callable[[], partitioned.PartitionedClient]
         make = partial(partitioned.PartitionedClient, partitions, **kept)
+        # A list that contains clients accepts no `key`, and `make` rejects anything but a sequence.
+        if isinstance(partitions, Sequence) and all(isinstance(each, str) for each in partitions):
+            make = with_anchored_key(make, kept.get("key"))
         self._backend = _PartitionedThreadBackend(make, backend)
 
     @property
@@ -82,7 +95,7 @@ class PartitionedClient(Threaded[partitioned.PartitionedClient], PartitionMethod
         is closed.
         """
         connection = self._backend.connection()
-        return tuple(borrow(each, connection.portal, self) for each in connection.client.partitions)
+        return tuple(self._backend.borrow(each, self) for each in connection.client.partitions)
 
     def partition(self, sku: str) -> InventoryClient:
         """Return the client of the partition that owns `sku`.
@@ -90,7 +103,7 @@ class PartitionedClient(Threaded[partitioned.PartitionedClient], PartitionMethod
         The returned client does not check SKUs, so pass it only those of its own partition.
         """
         connection = self._backend.connection()
-        return borrow(connection.client.partition(sku), connection.portal, self)
+        return self._backend.borrow(connection.client.partition(sku), self)
 
     def split(self, lines: Lines) -> list[list[Line]]:
         """Split lines into groups, each of which belongs to a single partition."""

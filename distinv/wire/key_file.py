@@ -44,6 +44,19 @@ def content_or_path(value: T) -> T | bytes:
     return value
 
 
+def anchored(key: T) -> T | str:
+    """Make the relative path of an existing key file absolute. Return any other value unchanged.
+
+    Symbolic links are kept, because a key rotation may point them to a new file.
+    """
+    if not isinstance(key, str | os.PathLike):
+        return key
+    path = expand_home(os.fsdecode(key))
+    if os.path.isabs(path) or not os.path.exists(path):
+        return key
+    return os.path.join(os.getcwd(), path)
+
+
 def require_path(name: str | None) -> None:
     """Raise ConfigError if the name of a key file is itself a key or a credential."""
     if name is not None and _is_secret(name):
