@@ -154,3 +154,54 @@ def test_nothing_changes_without_the_setting(tmp_path, real):
     done = run_tests(tmp_path, real, "", tests)
     assert "1 passed" in done.stdout, done.stdout + done.stderr
     assert real_items(real) == ["AT-IMPORT", "MUG"]
+
+
+FIXTURE_ORDER = """
+import pytest
+
+import shop
+from distinv import ConfigError
+from distinv.testing import MemoryCluster
+
+
+@pytest.fixture
+def product():
+    yield shop.inventory.put_item("MUG")
+    assert shop.inventory.get_item("MUG")
+
+
+@pytest.fixture(scope="module")
+def shared_product():
+    with pytest.raises(ConfigError, match="should depend on"):
+        shop.inventory.put_item("JUG")
+
+
+def test_product_first(shared_product, product, distinv_inventory):
+    assert distinv_inventory.get_item("MUG")
+
+
+def test_without_the_inventory(request):
+    with pytest.raises(ConfigError, match="Give the test the fixture"):
+        request.getfixturevalue("product")
+
+
+class TestOwnFixture:
+    @pytest.fixture
+    def prepared(self):
+        self.is_prepared = True
+
+    @pytest.fixture
+    def distinv_inventory(self):
+        assert self.is_prepared
+        with MemoryCluster(1).blocking_client() as inventory:
+            yield inventory
+
+    def test_earlier_fixture_stays_earlier(self, prepared, product, distinv_inventory):
+        assert distinv_inventory.get_item("MUG")
+"""
+
+
+def test_fixture_named_before_distinv_inventory_can_call_the_application(tmp_path, real):
+    done = run_tests(tmp_path, real, "distinv_stand_in = true", FIXTURE_ORDER)
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert real_items(real) == []
