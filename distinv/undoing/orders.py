@@ -14,29 +14,44 @@ from distinv.files.booking.marks import sender_of
 from distinv.inventory.protocol.kinds import RESERVING, Kind
 from distinv.inventory.protocol.outcomes import CountState, ReservationRow, State
 from distinv.undoing.selection import Leftover, is_own
-from distinv.undoing.stock import Level, name_levels
+from distinv.undoing.stock import Level, name_levels, name_overwrite
 
 _CHECKOUT_PREFIX = "checkout:"
 
 
-def owner_advice(command: PastCommand) -> str:
-    """Return the remedy for a command that another program must take back, and otherwise ""."""
+def has_owner(command: PastCommand) -> bool:
+    """Return whether another program must take a command back."""
+    return sender_of(command).writes_marks or bool(_advice_by_reference(command))
+
+
+def owner_advice(command: PastCommand, overwritten: set[Level]) -> str:
+    """Return the remedy for a command that has an owner.
+
+    `overwritten` has the command's levels that a stock list or `set_on_hand` has replaced since.
+    """
     origin = sender_of(command)
     if origin.writes_marks:  # A corrected file would take the undone orders for cancelled ones.
         marks = [origin.mark_of(effect.about, is_sale=True) for effect in command.operations]
         import_id = next((mark.import_id for mark in marks if mark.import_id), "ID")
         levels = [Level(line.sku, line.location) for each in command.effects for line in each.lines]
-        return (
+        advice = (
             f"{name_levels(dict.fromkeys(levels))} stays, because it belongs to an import of "
             f"orders; run `distinv import --undo {shlex.quote(import_id)}`"
         )
-    advice = _advice_by_reference(command)
-    if advice and any(effect.reverses for effect in command.operations):
-        # A reversal has the reference of its sale, whoever has sent it.
-        return (
-            f"if a person has entered it, run `distinv reverse {command.seq}`. Otherwise, {advice}"
-        )
-    return advice
+        return _with_recount(advice, overwritten)
+    advice = _with_recount(_advice_by_reference(command), overwritten)
+    if not any(effect.reverses for effect in command.operations):
+        return advice
+    # A reversal has the reference of its sale, whoever has sent it.
+    by_hand = "count its items" if overwritten else f"run `distinv reverse {command.seq}`"
+    return f"if a person has entered it, {by_hand}. Otherwise, {advice}"
+
+
+def _with_recount(advice: str, overwritten: set[Level]) -> str:
+    """Add a count if needed. The owner must correct its records, even if that moves the stock."""
+    if not overwritten:
+        return advice
+    return f"{advice}. Count the items afterwards, because {name_overwrite(overwritten)}"
 
 
 def _advice_by_reference(command: PastCommand) -> str:
