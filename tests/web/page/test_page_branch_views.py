@@ -5,6 +5,7 @@ from __future__ import annotations
 import csv
 from contextlib import asynccontextmanager
 from datetime import UTC, datetime, timedelta
+from unittest.mock import Mock
 
 import anyio
 import pytest
@@ -61,6 +62,16 @@ async def get(client):
 
 def rows_of(response):
     return list(csv.DictReader(response.body.decode("utf-8-sig").splitlines()))
+
+
+@pytest.mark.slow
+async def test_reordering_computes_only_the_rows_of_its_page(client, get, monkeypatch):
+    await client.purchase({"MUG": 1, "TEA": 2500})
+    stock_of = Mock(wraps=reordering.stock_of)
+    monkeypatch.setattr(reordering, "stock_of", stock_of)
+    monkeypatch.setattr(reordering, "ROWS", 1)
+    await get("/ui/reorder")
+    assert [call.args[1].sku for call in stock_of.call_args_list] == ["TEA"]
 
 
 @pytest.mark.slow
