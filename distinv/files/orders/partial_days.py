@@ -22,6 +22,9 @@ from distinv.files.questions import answer
 from distinv.files.timing.included import TimedLine, listed_items
 from distinv.model import Question
 
+_ITEMS_SHOWN = 100
+"""The remedy needs every item, but a message must still have an end."""
+
 
 async def partial_day_doubt(
     backend: Backend, lines: Mapping[int, SaleLine], new: Collection[int], others: BookedLines
@@ -60,7 +63,7 @@ async def partial_day_doubt(
         "this file begins on the last day of another file, and has larger quantities on that day "
         "({lines}). If they include the other file's sales, those are subtracted twice: reduce "
         "these lines by the booked quantities, or count these items after the import",
-        lines=listed_items(doubtful),
+        lines=listed_items(doubtful, _ITEMS_SHOWN),
     )
     return Question(ALREADY_IN_STOCK, "", text, (answer(Message("book these lines anyway")),))
 

@@ -120,6 +120,24 @@ async def test_previous_report_counts_even_if_it_had_other_items(cafe):
     assert await cafe.warned_skus() == []
 
 
+async def test_second_part_of_a_report_still_gets_the_warning(cafe):
+    await cafe.book(7)
+    await cafe.count(3)
+    await cafe.book(0.1, "SKU,Qty\nCAKE,1\n")
+    assert await cafe.warned_skus() == ["COLA"]
+    await cafe.count(0.05)  # The cafe has imported, and then counted.
+    assert await cafe.warned_skus() == []
+    assert "If only some of them had left" not in cafe.tab.text
+
+
+async def test_warning_names_more_than_a_few_items(cafe):
+    skus = [f"TEA-{letter}" for letter in "ABCDEFGHIJKLMNOPQRST"]
+    for sku in skus:
+        await cafe.client.put_item(sku)
+        await cafe.count(3, sku)
+    assert await cafe.warned_skus("SKU,Qty\n" + "".join(f"{sku},1\n" for sku in skus)) == skus
+
+
 async def test_other_uploads_are_no_previous_report(cafe):
     await cafe.book(2, "Order,SKU,Qty\n17,COLA,1\n")
     await cafe.book(0, f"Date,SKU,Qty\n{ago(2):%Y-%m-%d},COLA,1\n", times={"Date": "day-end"})
