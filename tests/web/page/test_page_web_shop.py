@@ -120,6 +120,16 @@ async def test_stock_is_rounded_down_and_lacks_reserved_and_missing_units(shop, 
     assert figures(await send(tab, export, stock_of="at back")) == {"MUG": 0, "FLOUR": 0}
 
 
+async def test_rise_despite_a_shortfall_elsewhere_gets_a_warning(shop, tab):
+    await stock_up(shop, {"CUP": 10}, "High Street")
+    export = SHOPIFY + shopify_row("CUP", 7, committed=3)
+    await send(tab, export, ticked=True)
+    assert "shortfall at another location" not in tab.text
+    await shop.client.ship({"CUP": 3}, location="main", happened=True)
+    await send(tab, export, ticked=True)
+    assert "book it at this location. CUP" in section(tab, "outcome")
+
+
 async def test_only_the_namesake_is_chosen_without_the_owner(shop, tab):
     await stock_up(shop, {"MUG": 2}, "High Street")
     file = await send(tab, SHOPIFY + shopify_row("MUG", 9))
@@ -215,6 +225,8 @@ async def test_export_beyond_a_limit_is_refused(tab, monkeypatch):
     assert (tab.status, "Export fewer products" in tab.text) == (413, True)
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("anyio_backend", ["asyncio"])  # Virtual time would skip the copy's delay.
 async def test_file_has_a_sale_that_the_page_has_not_shown_yet(shop, tab):
     for left in 4, 3, 2:
         await shop.client.ship({"MUG": 1})
