@@ -1,0 +1,43 @@
+"""Decide whether a closed port proves that a peer's process is gone.
+
+Behind NAT or a rejecting firewall, a probe gets "port unreachable" although the peer is running.
+A process ends only once, so a peer that is still there to be probed on a later occasion has shown
+that its refusals mean nothing.
+
+Invariant: a server takes each process of a peer for dead during one period at most. This affects
+only speed, because the timeout for a silent leader still applies.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from distinv.config import Timing
+from distinv.entry import NodeId
+from distinv.wire.endpoint import Endpoint
+
+
+class _Refusal(NamedTuple):
+    boot: int
+    at: int
+
+
+class Refusals:
+    def __init__(self, endpoint: Endpoint, timing: Timing) -> None:
+        self._endpoint = endpoint
+        # A heartbeat that was still under way can cancel a refusal. The next probes must count.
+        self._period_us = timing.suspect_floor_us
+        self._first: dict[NodeId, _Refusal] = {}
+        """The first refusal of each peer's current process."""
+
+    def record(self, peer: NodeId, now: int) -> None:
+        boot_of = self._endpoint.boot_of
+        self._first = {
+            node: first for node, first in self._first.items() if first.boot == boot_of(node)
+        }
+        if boot := boot_of(peer):  # Without a link, the process is unknown.
+            self._first.setdefault(peer, _Refusal(boot, now))
+
+    def are_credible(self, peer: NodeId, now: int) -> bool:
+        first = self._first.get(peer)
+        return first is None or now - first.at <= self._period_us
