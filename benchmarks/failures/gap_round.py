@@ -1,31 +1,49 @@
 """One round of the `gap` benchmark, in which the leader is first killed and then frozen.
 
-As a program, this module runs the round on a new distinv cluster and prints the result as JSON.
-`gap` starts it with the package of each checkout, so that clients and servers use the same code.
+As a program, this module runs the round on a new cluster and prints the result as JSON. `gap`
+starts it with the package of each checkout, so that clients and servers use the same code.
 
-    python -m benchmarks.failures.gap_round ELECTION DIRECTORY
+    python -m benchmarks.failures.gap_round SYSTEM DIRECTORY NETWORK
+
+SYSTEM is a name in `ETCD`, or the election of a distinv cluster. NETWORK is "loopback", or
+"namespaces" to give each server a host of its own, and the workers a fourth one.
 """
 
 from __future__ import annotations
 
 import json
+import os
 import sys
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import asynccontextmanager
+from contextlib import ExitStack, asynccontextmanager
 from pathlib import Path
+from statistics import median
 
 import anyio
 from attrs import asdict, define, frozen
 
+from benchmarks.harness.contexts import entered
 from benchmarks.harness.figures import longest_gap_ms
 from benchmarks.harness.load import stock_up, update
 from benchmarks.harness.workload import SKUS
 from benchmarks.peers.api import KillableServers, Load, Work, calling
+from benchmarks.peers.etcd import Etcd
 from benchmarks.peers.programs import until
-from distinv.testing.processes import ServerProcess, ServerProcesses
+from distinv import new_key
+from distinv.testing.processes import Place, ServerProcess, ServerProcesses
+from distinv.testing.torture.faults.namespaces import Namespaces
 
-WRITERS = 8
+WORKERS = 4
+"""The workers share a machine, and so share its allowance of "port unreachable" errors."""
+EQUAL_TIMEOUTS = ("--heartbeat-interval=50", "--election-timeout=300")
+"""distinv's default `heartbeat_us` and `suspect_floor_us`, as flags for etcd."""
+RETRY_MS = 50
+"""etcd's callers retry this soon, so that their own timeout adds little to the pause."""
+ETCD = {
+    "etcd-equal": Etcd("etcd-equal", flags=EQUAL_TIMEOUTS, retry_ms=RETRY_MS),
+    "etcd": Etcd(retry_ms=RETRY_MS),
+}
 QUIET_S = 0.5
 """Period of normal service before and after each event, which keeps the events independent."""
 IN_FLIGHT_S = 0.02
@@ -35,9 +53,9 @@ IN_FLIGHT_S = 0.02
 @frozen
 class Failover:
     failed_ms: float
-    """Longest time without a response around the leader's failure."""
+    """The median worker's longest time without a response around the leader's failure."""
     returned_ms: float
-    """Longest time without a response while the failed server restarted and caught up."""
+    """The same figure while the failed server restarted and caught up."""
 
 
 @frozen
@@ -94,35 +112,44 @@ async def run_round(servers: KillableServers) -> Round:
 
 async def fail_over(servers: KillableServers, fault: Callable[[], Awaitable[None]]) -> Failover:
     """Make the leader fail once under load, then restart it."""
-    async with servers.load("updates", WRITERS) as load:
-        await wait_for_response(load, time.time())
+    async with entered(servers.load("updates", 1) for _ in range(WORKERS)) as workers:
+        await wait_for_responses(workers, time.time())
         began = time.time()
         await anyio.sleep(QUIET_S)
         await fault()
         gone = time.time()
-        await wait_for_response(load, gone + IN_FLIGHT_S)
+        await wait_for_responses(workers, gone + IN_FLIGHT_S)
         await anyio.sleep(QUIET_S)
         restarted = time.time()
         await servers.restart()
         await anyio.sleep(QUIET_S)
         end = time.time()
-    times = [at for at, _ in load.responses()]
+    times = [[at for at, _ in worker.responses()] for worker in workers]
     return Failover(
-        failed_ms=longest_gap_ms(times, began, restarted),
-        returned_ms=longest_gap_ms(times, restarted, end),
+        failed_ms=median(longest_gap_ms(each, began, restarted) for each in times),
+        returned_ms=median(longest_gap_ms(each, restarted, end) for each in times),
     )
 
 
-async def wait_for_response(load: Load, moment: float) -> None:
+async def wait_for_responses(workers: Sequence[Load], moment: float) -> None:
     async def answered() -> bool:
-        return any(at > moment for at, _ in load.responses()[-WRITERS:])
+        return all(any(at > moment for at, _ in each.responses()[-1:]) for each in workers)
 
-    await until(answered, "no update succeeded")
+    await until(answered, "a worker has no successful update")
 
 
-async def run_on_new_cluster(election: str, directory: Path) -> Round:
+async def run_on_new_cluster(system: str, directory: Path, places: Sequence[Place] = ()) -> Round:
+    if system in ETCD:
+        directory.mkdir()
+        async with ETCD[system].start(directory, places) as members:
+            return await run_round(members)
     async with ServerProcesses(
-        3, directory=directory, election=election, log_level="warning"
+        3,
+        directory=directory,
+        election=system,
+        log_level="warning",
+        places=places,
+        key=new_key() if places else None,
     ) as servers:
         async with servers.client("setup") as inventory:
             await stock_up(inventory)
@@ -130,8 +157,16 @@ async def run_on_new_cluster(election: str, directory: Path) -> Round:
 
 
 def main() -> None:
-    election, directory = sys.argv[1:]
-    print(json.dumps(asdict(anyio.run(run_on_new_cluster, election, Path(directory).resolve()))))
+    system, directory, network = sys.argv[1:]
+    os.environ["no_proxy"] = os.environ["NO_PROXY"] = "*"  # etcd's clients would use a proxy.
+    with ExitStack() as stack:
+        places: Sequence[Place] = ()
+        if network == "namespaces":
+            namespaces = stack.enter_context(Namespaces(3))
+            stack.enter_context(namespaces.entered())
+            places = namespaces.places
+        found = anyio.run(run_on_new_cluster, system, Path(directory).resolve(), places)
+    print(json.dumps(asdict(found)))
 
 
 if __name__ == "__main__":

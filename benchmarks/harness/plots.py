@@ -15,7 +15,7 @@ from matplotlib.axes import Axes
 from matplotlib.ticker import FuncFormatter, NullFormatter
 
 from benchmarks.failures.gap import FAULTS, LABELS
-from benchmarks.failures.gap_round import WRITERS
+from benchmarks.failures.gap_round import WORKERS
 from benchmarks.harness import sync_delay
 from benchmarks.harness.turns import QUANTILES
 from benchmarks.throughput.compare import READERS
@@ -171,7 +171,7 @@ def failover(results: Results, axes: Axes) -> None:
     axes.grid(visible=False, axis="x")
     axes.set_ylabel("pause in writes (ms), median and range")
     axes.set_ylim(top=1.2 * axes.get_ylim()[1])  # Leave room for the legend.
-    axes.set_title(f"Failover with three servers and {WRITERS} writers")
+    axes.set_title(f"Failover with three servers and {WORKERS} workers")
     axes.legend(loc="upper center", ncols=len(peers))
 
 

@@ -11,6 +11,7 @@ import urllib.request
 from collections.abc import AsyncIterator, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from pathlib import Path
+from tempfile import mkdtemp
 from typing import Any
 
 import anyio.to_thread
@@ -29,6 +30,9 @@ from benchmarks.peers.programs import (
     until,
     version_of,
 )
+from distinv._util.hosts import format_address
+from distinv.testing.processes import Place
+from distinv.transport.api import Address
 
 SOURCE = Path(__file__).with_name("etcdload.go")
 GO_PACKAGES = Path("/usr/share/gocode")
@@ -42,10 +46,10 @@ PROMISES = Promises(
 
 @define(eq=False)
 class Members:
-    """Three running etcd members and their client ports."""
+    """Three running etcd members and the addresses for their clients."""
 
     programs: Programs
-    ports: Sequence[int]
+    addresses: Sequence[Address]
     directory: Path
     failed: Program | None = None
 
@@ -59,9 +63,9 @@ class Members:
 
         async def has_leader() -> bool:
             statuses = {}
-            for index, port in enumerate(self.ports):
+            for index, address in enumerate(self.addresses):
                 if self.programs.servers[index].process is not None:
-                    statuses[index] = await anyio.to_thread.run_sync(status_of, port)
+                    statuses[index] = await anyio.to_thread.run_sync(status_of, address)
             leaders = {each.get("leader", "0") for each in statuses.values()}
             found.clear()
             found.update(
@@ -89,38 +93,49 @@ class Members:
         await self.leader()
 
 
-def status_of(port: int) -> dict[str, Any]:
+def url_of(address: Address) -> str:
+    return f"http://{format_address(address)}"
+
+
+def status_of(address: Address) -> dict[str, Any]:
     """Return a member's status from its JSON gateway."""
-    request = urllib.request.Request(f"http://{HOST}:{port}/v3/maintenance/status", data=b"{}")
+    request = urllib.request.Request(f"{url_of(address)}/v3/maintenance/status", data=b"{}")
     with urllib.request.urlopen(request, timeout=1) as answer:
         status: dict[str, Any] = json.load(answer)
     return status
 
 
 @asynccontextmanager
-async def members(directory: Path, flags: Sequence[str] = ()) -> AsyncIterator[Members]:
+async def members(
+    directory: Path, flags: Sequence[str] = (), places: Sequence[Place] = ()
+) -> AsyncIterator[Members]:
+    """Start the members on loopback, or else on the hosts of `places`."""
+    places = places or [Place(reached_at=HOST)] * 3
+    hosts = [str(place.reached_at).partition(":")[0] for place in places]
     ports = free_ports(6)
-    ports, inner = ports[:3], ports[3:]
+    addresses = list(zip(hosts, ports[:3]))
+    peer_urls = [url_of(address) for address in zip(hosts, ports[3:])]
     names = [f"etcd-{index}" for index in range(3)]
-    initial_cluster = ",".join(f"{name}=http://{HOST}:{port}" for name, port in zip(names, inner))
+    initial_cluster = ",".join(f"{name}={url}" for name, url in zip(names, peer_urls))
     servers = [
         Program(
             name,
             [
+                *place.prefix,
                 *("etcd", "--name", name, "--data-dir", str(directory / name)),
-                *("--listen-client-urls", f"http://{HOST}:{port}"),
-                *("--advertise-client-urls", f"http://{HOST}:{port}"),
-                *("--listen-peer-urls", f"http://{HOST}:{peer_port}"),
-                *("--initial-advertise-peer-urls", f"http://{HOST}:{peer_port}"),
+                *("--listen-client-urls", url_of(address)),
+                *("--advertise-client-urls", url_of(address)),
+                *("--listen-peer-urls", peer_url),
+                *("--initial-advertise-peer-urls", peer_url),
                 *("--initial-cluster", initial_cluster, "--log-level", "error"),
                 *flags,
             ],
             directory / f"{name}.log",
         )
-        for name, port, peer_port in zip(names, ports, inner)
+        for name, place, address, peer_url in zip(names, places, addresses, peer_urls)
     ]
     with running(servers) as programs:
-        started = Members(programs, ports, directory)
+        started = Members(programs, addresses, directory)
         await started.leader()
         yield started
 
@@ -172,13 +187,14 @@ class LoadedByGo(Members):
 
     @asynccontextmanager
     async def _load(self, work: Work, callers: int) -> AsyncIterator[Load]:
-        output_path, log = self.directory / "answers", self.directory / "callers.log"
+        output_path = Path(mkdtemp(dir=self.directory), "answers")  # Loads can run side by side.
+        log = self.directory / "callers.log"
         # Requests in flight when the leader dies get no response, so callers must retry soon. The
         # timeout grows with the number of callers to stay above the normal latency.
         timeout_ms = self.retry_ms or (200 + 2 * callers)
         command = [
             *(str(build()), "-callers", str(callers), "-timeout", f"{timeout_ms}ms"),
-            *("-endpoints", ",".join(f"{HOST}:{port}" for port in self.ports)),
+            *("-endpoints", ",".join(map(format_address, self.addresses))),
             *(() if work == "updates" else ("-read",)),
         ]
         with (
@@ -220,10 +236,12 @@ class Etcd:
         return reason
 
     @asynccontextmanager
-    async def start(self, directory: Path) -> AsyncIterator[LoadedByGo]:
+    async def start(
+        self, directory: Path, places: Sequence[Place] = ()
+    ) -> AsyncIterator[LoadedByGo]:
         await anyio.to_thread.run_sync(build)
-        async with members(directory, self.flags) as started:
-            yield LoadedByGo(started.programs, started.ports, directory, retry_ms=self.retry_ms)
+        async with members(directory, self.flags, places) as started:
+            yield LoadedByGo(started.programs, started.addresses, directory, retry_ms=self.retry_ms)
 
 
 # --- With a Python client -----------------------------------------------------------------------
@@ -266,6 +284,6 @@ class EtcdFromPython:
 
         async with (
             members(directory) as started,
-            entered(aetcd.Client(host=HOST, port=port) for port in started.ports) as clients,
+            entered(aetcd.Client(*address) for address in started.addresses) as clients,
         ):
-            yield LoadedByPython(started.programs, started.ports, directory, clients=clients)
+            yield LoadedByPython(started.programs, started.addresses, directory, clients=clients)

@@ -12,7 +12,7 @@ import pytest
 
 from benchmarks.__main__ import main, read_options
 from benchmarks.failures import gap
-from benchmarks.failures.gap_round import Failover, Round
+from benchmarks.failures.gap_round import EQUAL_TIMEOUTS, Failover, Round
 from benchmarks.harness import goals, report
 from benchmarks.parts import PARTS, REPORT
 from benchmarks.throughput import workers
@@ -196,7 +196,7 @@ def test_failing_part_does_not_stop_other_parts(
 
 def test_equal_timeouts_of_etcd_are_the_defaults_of_distinv() -> None:
     defaults = Timing()
-    heartbeat, election = gap.EQUAL_TIMEOUTS
+    heartbeat, election = EQUAL_TIMEOUTS
     assert heartbeat == f"--heartbeat-interval={defaults.heartbeat_us // 1_000}"
     assert election == f"--election-timeout={defaults.suspect_floor_us // 1_000}"
 

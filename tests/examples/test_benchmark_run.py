@@ -13,7 +13,7 @@ import anyio
 import pytest
 
 from benchmarks import __main__ as benchmarks
-from benchmarks.failures import gap_round, rolling, switching
+from benchmarks.failures import gap, gap_round, rolling, switching
 from benchmarks.harness import goals, load
 from benchmarks.shop import till, till_requests
 from benchmarks.throughput import long_day, rates, sizing, transports, web
@@ -73,6 +73,15 @@ def test_gap_benchmark_measures_each_event_beside_a_baseline(run: Run) -> None:
 
 
 @pytest.mark.slow
+def test_gap_benchmark_says_that_it_uses_loopback(
+    run: Run, monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr(os, "geteuid", lambda: 1000)
+    gap.show(run("gap", "--kills", "1", "--peers", "distinv"))
+    assert "Measured on loopback, which can shorten the pause: root" in capfd.readouterr().out
+
+
+@pytest.mark.slow
 def test_gap_round_has_a_new_client_for_each_fault(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -91,7 +100,7 @@ def test_gap_round_has_a_new_client_for_each_fault(
     monkeypatch.setattr(gap_round, "update", record_update)
     monkeypatch.setattr(InventoryClient, "status", record_status)
     anyio.run(gap_round.run_on_new_cluster, "ring", tmp_path)
-    assert (len(writers), len(watchers)) == (2, 1)
+    assert (len(writers), len(watchers)) == (2 * gap_round.WORKERS, 1)
     assert writers.isdisjoint(watchers)
 
 
