@@ -10,6 +10,7 @@ from attrs import Factory, evolve, frozen
 
 from distinv.api import paging
 from distinv.api.backend import Backend
+from distinv.api.checkout_references import CHECKOUT_PREFIX
 from distinv.api.memos import WithMemo, list_with_memos
 from distinv.checkout.baskets import (
     Basket,
@@ -56,7 +57,8 @@ class Order:
     @property
     def next_key(self) -> str:
         """The idempotency key of the next reservation, on which all racing attempts agree."""
-        return f"checkout:{sha256(self.reference.encode()).hexdigest()[:32]}:{self.last_id}"
+        digest = sha256(self.reference.encode()).hexdigest()[:32]
+        return f"{CHECKOUT_PREFIX}{digest}:{self.last_id}"
 
     @property
     def version(self) -> int:

@@ -10,7 +10,8 @@ from distinv.api import query_builders
 from distinv.api.backend import Backend
 from distinv.checkout.baskets import Basket, includes
 from distinv.checkout.statements import Statement
-from distinv.checkout.supply import LevelKey, Supply, free_units, key_of
+from distinv.checkout.supply import Supply, free_units, key_of
+from distinv.inventory.protocol.level_key import LevelKey
 from distinv.model import Cursor, Level, Line, Reservation
 
 _SCANS_MAX = 1_000

@@ -12,14 +12,12 @@ from distinv.api import query_builders
 from distinv.errors import DistinvError
 from distinv.inventory.protocol import commands as c
 from distinv.inventory.protocol.declarations import ItemEntry, Stock
+from distinv.inventory.protocol.level_key import LevelKey
 from distinv.inventory.protocol.rejections import Reason, error_of
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import MAIN, Level, Shortage
 from distinv.partitions.requests import PartitionRequests
 from distinv.partitions.results import NO_SEQ, may_be_late, shortage_error
-
-_Key = tuple[str, str]
-"""A SKU and a location."""
 
 
 async def precheck(
@@ -49,10 +47,10 @@ async def precheck(
 
 
 async def _read_levels(
-    requests: PartitionRequests, number: int, keys: list[_Key]
-) -> dict[_Key, Level]:
+    requests: PartitionRequests, number: int, keys: list[LevelKey]
+) -> dict[LevelKey, Level]:
     """Read levels, in as many queries as the limit requires. Raises UnknownLocation."""
-    levels: dict[_Key, Level] = {}
+    levels: dict[LevelKey, Level] = {}
     for start in range(0, len(keys), LIMITS.lines_per_command):
         prepared = query_builders.levels(keys[start : start + LIMITS.lines_per_command])
         for level in await requests.query(number, prepared):
@@ -61,7 +59,7 @@ async def _read_levels(
 
 
 def _try_on_levels(
-    operation: c.Operation, changes: Mapping[_Key, Stock], levels: dict[_Key, Level]
+    operation: c.Operation, changes: Mapping[LevelKey, Stock], levels: dict[LevelKey, Level]
 ) -> list[Shortage]:
     """Return an operation's shortages, and update `levels` for the operations that follow it."""
     shortages = []
@@ -88,11 +86,11 @@ def _after_movement(level: Level, delta: int) -> Level:
     return evolve(level, on_hand=level.on_hand + delta - paid, shortfall=level.shortfall - paid)
 
 
-def _levels_named(operation: c.Operation) -> dict[_Key, Stock]:
+def _levels_named(operation: c.Operation) -> dict[LevelKey, Stock]:
     """Return the stock levels that an operation uses, together with the net change to each
     level.
     """
-    levels: dict[_Key, Stock] = {}
+    levels: dict[LevelKey, Stock] = {}
     for target in operation.touches():
         if isinstance(target, ItemEntry) and not target.may_create:
             target = Stock(target.sku, MAIN)  # This changes nothing, but requires the item.

@@ -8,6 +8,7 @@ from __future__ import annotations
 import shlex
 from collections.abc import Iterator
 
+from distinv.api.checkout_references import CHECKOUT_PREFIX
 from distinv.api.history.commands import PastCommand, PastEffect
 from distinv.api.till_references import is_of_till
 from distinv.files.booking.marks import sender_of
@@ -15,8 +16,6 @@ from distinv.inventory.protocol.kinds import RESERVING, Kind
 from distinv.inventory.protocol.outcomes import CountState, ReservationRow, State
 from distinv.undoing.selection import Leftover, is_own
 from distinv.undoing.stock import Level, name_levels, name_overwrite
-
-_CHECKOUT_PREFIX = "checkout:"
 
 
 def has_owner(command: PastCommand) -> bool:
@@ -60,7 +59,7 @@ def _advice_by_reference(command: PastCommand) -> str:
         for reference in effect.about.reference, reserved_for:
             if is_of_till(reference):
                 return f"it belongs to a till's receipt ({reference}); call `void` on that `Till`"
-            if reference.startswith(_CHECKOUT_PREFIX):
+            if reference.startswith(CHECKOUT_PREFIX):
                 return (
                     f"it belongs to an order of a `Checkout` ({reference}); cancel or change that "
                     "order in your shop, and let the `Checkout` book the difference"

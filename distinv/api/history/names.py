@@ -11,6 +11,7 @@ from distinv.inventory.protocol.history import (
     UNDO_REFERENCE,
 )
 from distinv.inventory.protocol.kinds import Kind
+from distinv.model import LedgerEntry
 
 __all__ = [
     "CORRECTION",
@@ -21,9 +22,18 @@ __all__ = [
     "SALE_ENTRY_KINDS",
     "UNDO_REFERENCE",
     "Kind",
+    "is_count",
 ]
 
 ENTRY_KINDS = tuple(KIND_NAMES[kind] for kind in DEFAULT_REASONS)
 """All values of `LedgerEntry.kind`."""
 SALE_ENTRY_KINDS = frozenset(KIND_NAMES[kind] for kind in SALE_KINDS)
 """The values of `LedgerEntry.kind` with which goods are shipped."""
+
+
+def is_count(entry: LedgerEntry) -> bool:
+    """Return whether an entry applies a stocktake, or has the reason "count".
+
+    An `adjust` can have that reason too. To exclude it, also check the entry's kind.
+    """
+    return entry.kind == "apply_count" or entry.reason == COUNT

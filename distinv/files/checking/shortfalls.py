@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from distinv._util.messages import Message
-from distinv.files.checking.preview import Key
 from distinv.files.export.exporting import SHORTFALL_COLUMN, is_shortfall_column
 from distinv.files.reading.cell_formats import is_blank
 from distinv.files.reading.table import Table
+from distinv.inventory.protocol.level_key import LevelKey
 
 
-def shortfall_warnings(table: Table, cleared: Sequence[Key]) -> list[str]:
+def shortfall_warnings(table: Table, cleared: Sequence[LevelKey]) -> list[str]:
     """Return warnings about a file's own shortfalls, and about the short levels that it sets."""
     warnings: list[str] = []
     if _lists_shortfall(table):

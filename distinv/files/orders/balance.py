@@ -11,10 +11,10 @@ from typing import Literal, TypeAlias
 
 from attrs import Factory, define
 
-from distinv.files.checking.preview import Key
 from distinv.files.orders.order import Cause, TakeBack
 from distinv.files.orders.quantities import by_sku
 from distinv.files.orders.reversals import BookedOperation, SalePart
+from distinv.inventory.protocol.level_key import LevelKey
 from distinv.model import MAIN
 
 Coverage: TypeAlias = Literal["whole", "unsure", "near", "cut"]
@@ -34,25 +34,25 @@ class OrderBalance:
     has_locations: bool
     """Whether the file names locations. If not, an earlier sale matches at any location."""
     history: Coverage = "whole"
-    sales: dict[int, Counter[Key]] = Factory(dict)
+    sales: dict[int, Counter[LevelKey]] = Factory(dict)
     """The units of each sale, by seq."""
     open: Counter[str] = Factory(Counter)
     """Units of each SKU that open reservations will sell."""
-    amended: Counter[Key] = Factory(Counter)
+    amended: Counter[LevelKey] = Factory(Counter)
     """Units that were taken back because the order had changed, or were cancelled and resold."""
     back: Counter[str] = Factory(Counter)
     """Units of each SKU that were returned or cancelled."""
-    cancelled: Counter[Key] = Factory(Counter)
+    cancelled: Counter[LevelKey] = Factory(Counter)
     """The part of `back` that an import has cancelled. These goods never left."""
     elsewhere: Counter[str] = Factory(Counter)
     """Units of each SKU that came back under other references."""
-    reversible: dict[int, Counter[Key]] = Factory(dict)
+    reversible: dict[int, Counter[LevelKey]] = Factory(dict)
     """Units that can still be reversed, by the seq of a sale or of the undo of a return."""
     is_composed: bool = False
     """Whether the sales are known to add up, so that none of them repeats another."""
     sold_by: list[BookedOperation] = Factory(list)
     returned_by: list[BookedOperation] = Factory(list)
-    sold_by_time: dict[Key, Counter[int]] = Factory(dict)
+    sold_by_time: dict[LevelKey, Counter[int]] = Factory(dict)
     """The sold units of each level by their time, less the receipts that have cancelled them."""
 
     def add(self, reference: str, parts: Iterable[SalePart]) -> None:
@@ -78,7 +78,7 @@ class OrderBalance:
                 if movement.kind == "cancellation":
                     self.cancelled.update(part.left)
 
-    def _sell(self, sale: BookedOperation, units: Counter[Key]) -> None:
+    def _sell(self, sale: BookedOperation, units: Counter[LevelKey]) -> None:
         """Add a sale, of which `units` have not been undone."""
         self.sales.setdefault(sale.seq, Counter()).update(units)
         self.sold_by.append(sale)
@@ -92,7 +92,7 @@ class OrderBalance:
             self.back -= by_sku(reinstated)
             self.amended += reinstated
 
-    def comparable(self, units: Counter[Key]) -> Counter[Key]:
+    def comparable(self, units: Counter[LevelKey]) -> Counter[LevelKey]:
         """Return booked units as the file would list them: all at `MAIN` if it has no locations.
 
         Otherwise, an order that was shipped from a branch would look changed.
@@ -101,7 +101,7 @@ class OrderBalance:
             return units
         return Counter({(sku, MAIN): quantity for sku, quantity in by_sku(units).items()})
 
-    def match_sales(self, kept: Counter[Key], ordered: Counter[Key]) -> Counter[Key]:
+    def match_sales(self, kept: Counter[LevelKey], ordered: Counter[LevelKey]) -> Counter[LevelKey]:
         """Return the units that were sold for an order, including those that have come back.
 
         The file lists the `ordered` units, and says that the `kept` ones are still sold. If only
@@ -152,7 +152,7 @@ class OrderBalance:
             parts.append(back._replace(quantity=left))
         return parts
 
-    def take_all(self, units: Counter[Key], cause: Cause) -> list[TakeBack]:
+    def take_all(self, units: Counter[LevelKey], cause: Cause) -> list[TakeBack]:
         """Use up reversible units for levels of the file. The goods return to where they left."""
         taken = []
         for (sku, location), wanted in sorted(units.items()):

@@ -13,13 +13,13 @@ from functools import partial
 
 from distinv._util.messages import Message
 from distinv.api.backend import Backend
-from distinv.files.checking.preview import Key
 from distinv.files.doubts import ALREADY_IN_STOCK
 from distinv.files.orders.booked_lines import BookedLines, file_of
 from distinv.files.orders.overlaps import search_times
 from distinv.files.orders.sale_times import Goods, SaleLine, SalePool, days_of
 from distinv.files.questions import answer
 from distinv.files.timing.included import TimedLine, listed_items
+from distinv.inventory.protocol.level_key import LevelKey
 from distinv.model import Question
 
 _ITEMS_SHOWN = 100
@@ -46,7 +46,7 @@ async def partial_day_doubt(
     by_file: defaultdict[str, list[SaleLine]] = defaultdict(list)
     for line in booked:
         by_file[file_of(line.reference)].append(line)
-    grown: set[Key] = set()
+    grown: set[LevelKey] = set()
     for earlier in by_file.values():
         levels = await backend.run_blocking(partial(_grown_levels, earlier, sales.values()))
         # A file that continues after this day has all of it, and is probably another till's.
@@ -81,12 +81,12 @@ def _without_quantity(line: SaleLine) -> SaleLine:
     return line._replace(goods=Goods(line.goods.level, 0))
 
 
-def _grown_levels(earlier: Sequence[SaleLine], sales: Iterable[SaleLine]) -> set[Key]:
+def _grown_levels(earlier: Sequence[SaleLine], sales: Iterable[SaleLine]) -> set[LevelKey]:
     """Return the levels at which a larger sale takes the place of an earlier one."""
     pool = SalePool(map(_without_quantity, earlier))
     before = Counter(line.goods for line in earlier if line.goods.quantity > 0)
     after = Counter(line.goods for line in sales if pool.has(_without_quantity(line)))
-    growth: Counter[Key] = Counter()
+    growth: Counter[LevelKey] = Counter()
     for goods in after.elements():
         growth[goods.level] += goods.quantity
     for goods in before.elements():

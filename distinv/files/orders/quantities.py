@@ -9,19 +9,19 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Mapping
 
-from distinv.files.checking.preview import Key
 from distinv.files.reading.import_rows import ImportRow
+from distinv.inventory.protocol.level_key import LevelKey
 
 
-def units_of(rows: Iterable[ImportRow]) -> Counter[Key]:
+def units_of(rows: Iterable[ImportRow]) -> Counter[LevelKey]:
     """Add up the quantities of rows by level."""
-    units: Counter[Key] = Counter()
+    units: Counter[LevelKey] = Counter()
     for row in rows:
         units[row.sku, row.location] += row.quantity
     return units
 
 
-def by_sku(units: Mapping[Key, int]) -> Counter[str]:
+def by_sku(units: Mapping[LevelKey, int]) -> Counter[str]:
     """Add up each item's units over all locations, since goods can come back to any of them."""
     total: Counter[str] = Counter()
     for (sku, _), quantity in units.items():
@@ -29,10 +29,10 @@ def by_sku(units: Mapping[Key, int]) -> Counter[str]:
     return total
 
 
-def minus_skus(units: Counter[Key], skus: Counter[str]) -> Counter[Key]:
+def minus_skus(units: Counter[LevelKey], skus: Counter[str]) -> Counter[LevelKey]:
     """Subtract units by SKU from units by level. Sorting makes every run choose the same levels."""
     to_subtract = skus.copy()
-    rest: Counter[Key] = Counter()
+    rest: Counter[LevelKey] = Counter()
     for (sku, location), quantity in sorted(units.items()):
         share = min(quantity, to_subtract[sku])
         to_subtract[sku] -= share

@@ -15,15 +15,15 @@ from typing import NamedTuple
 
 from distinv._util.times import DAY_END
 from distinv.config import SECOND
-from distinv.files.checking.preview import Key
 from distinv.files.timing.spellings import TimeSpan, WrittenTime, read_time
+from distinv.inventory.protocol.level_key import LevelKey
 from distinv.model import datetime_of
 
 _MINUTE_US = 60 * SECOND
 
 
 class Goods(NamedTuple):
-    level: Key
+    level: LevelKey
     quantity: int
     """The sold units. A return is negative."""
 

@@ -10,8 +10,9 @@ from distinv._util.messages import Message, join_messages
 from distinv.api import paging, query_builders
 from distinv.api.backend import Backend
 from distinv.errors import NotFound, PermissionDenied
-from distinv.files.checking.preview import Key, key_of
+from distinv.files.checking.preview import key_of
 from distinv.files.reading.import_rows import ImportRow
+from distinv.inventory.protocol.level_key import LevelKey
 
 _ITEMS_SHOWN = 30
 
@@ -50,7 +51,7 @@ def _note(names: Iterable[str]) -> Message:
     )
 
 
-async def _missing_at(backend: Backend, location: str, listed: set[Key]) -> list[str]:
+async def _missing_at(backend: Backend, location: str, listed: set[LevelKey]) -> list[str]:
     """Return the first SKUs that have stock at a location, and are not listed there."""
     skus = []
     async for level in paging.rows(backend, partial(query_builders.list_levels, location=location)):

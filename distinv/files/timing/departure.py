@@ -18,7 +18,7 @@ from attrs import evolve
 from distinv._util.messages import Message, join_messages
 from distinv.api.backend import Backend
 from distinv.api.history.counts import LatestCount, latest_counts
-from distinv.files.checking.preview import Key, key_of
+from distinv.files.checking.preview import key_of
 from distinv.files.doubts import is_acknowledged
 from distinv.files.questions import asking, for_column
 from distinv.files.reading.import_rows import ImportRow
@@ -31,6 +31,7 @@ from distinv.files.timing.lines import DAY_US, LineTimes, WrittenTimes
 from distinv.files.timing.spellings import tidied
 from distinv.files.timing.unused import is_known_time, is_worth_asking, without_other_roles
 from distinv.files.words import words_for
+from distinv.inventory.protocol.level_key import LevelKey
 from distinv.layout import IGNORE
 from distinv.model import Answer, Question
 
@@ -223,7 +224,7 @@ class DepartureCheck:
             raise asking(self.question)
 
     def _add_up(
-        self, movements: Movements, counts: Mapping[Key, LatestCount], unit_of: UnitOf
+        self, movements: Movements, counts: Mapping[LevelKey, LatestCount], unit_of: UnitOf
     ) -> None:
         sold: Counter[str] = Counter()
         counted_by_reading: list[Counter[str]] = [Counter() for _ in self._readings]
@@ -280,7 +281,7 @@ def _order_dates(readings: Sequence[_Reading], table: Table, now_us: int) -> lis
 
 
 def _before_counts(
-    rows: Sequence[ImportRow], reading: _Reading, counts: Mapping[Key, LatestCount]
+    rows: Sequence[ImportRow], reading: _Reading, counts: Mapping[LevelKey, LatestCount]
 ) -> list[ImportRow]:
     """Return the rows of a sale that a reading puts before the count of their level."""
     early = []
@@ -292,7 +293,9 @@ def _before_counts(
 
 
 def _has_unshipped_lines(
-    movements: Iterable[Sequence[ImportRow]], reading: _Reading, counts: Mapping[Key, LatestCount]
+    movements: Iterable[Sequence[ImportRow]],
+    reading: _Reading,
+    counts: Mapping[LevelKey, LatestCount],
 ) -> bool:
     """Return whether a column dates single lines, and only a part of an order precedes a count."""
     dates_single_lines = False

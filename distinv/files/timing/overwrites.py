@@ -22,7 +22,7 @@ from distinv.api.history.reading import commands_since, reading_cost
 from distinv.api.many_lists import page_rows_for
 from distinv.api.query_builders import PreparedQuery
 from distinv.errors import Unavailable, VersionMismatch
-from distinv.files.checking.preview import Key
+from distinv.inventory.protocol.level_key import LevelKey
 from distinv.model import Cursor, LedgerEntry, Page
 
 _FIRST_PAGE_ROWS = 100
@@ -36,7 +36,7 @@ _SAMPLED_LEVELS = 20
 class _Mark(NamedTuple):
     """An overwrite of a level or, if it `reverses` a seq, a reversal there."""
 
-    level: Key
+    level: LevelKey
     seq: int
     time_us: int
     reverses: int | None
@@ -45,12 +45,12 @@ class _Mark(NamedTuple):
 class OverwriteSearch:
     """One search. Call `run`, and then read `found_us` and `is_complete`."""
 
-    def __init__(self, backend: Backend, since_us: Mapping[Key, int]) -> None:
+    def __init__(self, backend: Backend, since_us: Mapping[LevelKey, int]) -> None:
         """`since_us` has at least one level, each with the time after which to search."""
         self._backend = backend
         self._since_us = since_us
-        self._reversed: set[tuple[Key, int]] = set()
-        self.found_us: dict[Key, int] = {}
+        self._reversed: set[tuple[LevelKey, int]] = set()
+        self.found_us: dict[LevelKey, int] = {}
         """The time of each level's latest overwrite that is still in force."""
         self.is_complete = True
 
@@ -92,13 +92,18 @@ class OverwriteSearch:
         later_rows = max(1, _SAMPLED_LEVELS // len(sample) - 1) * paging.PAGE_ROWS
         pages = 1 + ceil(later_rows / page_rows)
 
-        async def read(backend: Backend, level: Key) -> bool:
+        async def read(backend: Backend, level: LevelKey) -> bool:
             return await self._read_ledger(backend, self._since_us[level], pages, page_rows, level)
 
         self.is_complete &= all(await self._backend.run_each(read, sample))
 
     async def _read_ledger(
-        self, backend: Backend, since_us: int, pages: int, page_rows: int, only: Key | None = None
+        self,
+        backend: Backend,
+        since_us: int,
+        pages: int,
+        page_rows: int,
+        only: LevelKey | None = None,
     ) -> bool:
         """Read the entries back to a time. Return False if these pages are too few."""
         sku, location = only or (None, None)

@@ -16,12 +16,13 @@ from attrs import define
 from distinv.api import paging, query_builders
 from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
-from distinv.api.history.names import COUNT
+from distinv.api.history.names import is_count
 from distinv.errors import NotFound
-from distinv.files.checking.preview import Key, key_of
+from distinv.files.checking.preview import key_of
 from distinv.files.reading.import_rows import ImportRow
 from distinv.files.timing.lines import Doubt, LineTimes
 from distinv.files.timing.spellings import TimeSpan
+from distinv.inventory.protocol.level_key import LevelKey
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import LedgerEntry, datetime_of
 
@@ -86,8 +87,7 @@ class _Level:
         entry = self.overwrite
         if entry is None or self._left_by(entry) == self.figure or self.fits_now:
             return False
-        is_count = entry.kind == "apply_count" or entry.reason == COUNT
-        return is_count and self._is_after(time_us_of(entry.occurred_at or entry.at))
+        return is_count(entry) and self._is_after(time_us_of(entry.occurred_at or entry.at))
 
     def _left_by(self, overwrite: LedgerEntry) -> int:
         """Return the stock after an overwrite, once that has cleared any shortfall."""
@@ -160,7 +160,7 @@ class SheetCheck:
         await self._read_shortfalls(levels)
         return _judge([level for level in levels.values() if level.is_affected], is_recent)
 
-    async def _read_shortfalls(self, levels: dict[Key, _Level]) -> None:
+    async def _read_shortfalls(self, levels: dict[LevelKey, _Level]) -> None:
         """Look up the shortfalls that have changed, because ledger entries show only the change."""
         keys = [key for key, level in levels.items() if level.shortfall_entry is not None]
         for start in range(0, len(keys), LIMITS.lines_per_command):
@@ -171,12 +171,12 @@ class SheetCheck:
                 for row in await self._backend.query(query_builders.level_rows(known)):
                     levels[row.sku, row.location].shortfall = row.shortfall
 
-    def _levels(self, times: LineTimes, end_us: int) -> dict[Key, _Level]:
+    def _levels(self, times: LineTimes, end_us: int) -> dict[LevelKey, _Level]:
         """Return the levels whose time precedes the ledger's end, with their shelves added up.
 
         Nothing has been booked after a later time, so the other levels need no check.
         """
-        levels: dict[Key, _Level] = {}
+        levels: dict[LevelKey, _Level] = {}
         for row in self._rows():
             key = key_of(row)
             period = times.of(row.line)
@@ -211,14 +211,14 @@ class SheetCheck:
         if len(levels) <= _SINGLE_LEVELS:
             return levels
         keys = [key_of(level.row) for level in levels[: LIMITS.lines_per_command]]
-        versions: dict[Key, int] = {}
+        versions: dict[LevelKey, int] = {}
         with suppress(NotFound):  # The file may name a new location.
             query = query_builders.level_rows(await self._known(keys))
             for row in await self._backend.query(query):
                 versions[row.sku, row.location] = row.version
         return sorted(levels, key=lambda level: versions.get(key_of(level.row), 0), reverse=True)
 
-    async def _known(self, keys: list[Key]) -> list[Key]:
+    async def _known(self, keys: list[LevelKey]) -> list[LevelKey]:
         """Leave out the new and the mistyped items, which would make a query for levels fail."""
         answer = await self._backend.query(query_builders.unknown([sku for sku, _ in keys]))
         unknown = set(answer.skus)
@@ -245,7 +245,7 @@ class SheetCheck:
                 return True
         return False
 
-    async def _read(self, levels: dict[Key, _Level], pages_max: int) -> bool:
+    async def _read(self, levels: dict[LevelKey, _Level], pages_max: int) -> bool:
         """Read the ledger back to the earliest time. Return False if that takes too many pages.
 
         The cost must follow the sheet, and not the day's sales. So `pages_max` is used up only for

@@ -33,6 +33,7 @@ from distinv.errors import StoreDamaged, VersionMismatch
 from distinv.inventory.compat.without_shortfalls import may_be_new
 from distinv.inventory.ledger.ledger_table import HistoryPosition
 from distinv.inventory.protocol.history import Effect, Kind, decode_effects
+from distinv.inventory.protocol.level_key import LevelKey
 from distinv.inventory.protocol.outcomes import CountRow
 from distinv.inventory.protocol.queries import (
     Failure,
@@ -47,7 +48,6 @@ from distinv.inventory.protocol.queries import (
     QueryResult,
 )
 from distinv.inventory.protocol.rules import GRACE_US, LIMITS
-from distinv.inventory.state.cells import LevelKey
 from distinv.inventory.state.tables import Tables
 
 _REFUSAL = (

@@ -14,7 +14,7 @@ from distinv._util.work import report_work
 from distinv.inventory.ledger.ledger_table import LedgerTable
 from distinv.inventory.protocol.commands import Command, ReverseLines
 from distinv.inventory.protocol.history import UNDO_REFERENCE, Kind, Record, is_count
-from distinv.inventory.state.cells import LevelKey
+from distinv.inventory.protocol.level_key import LevelKey
 
 
 def undos_in(command: Command) -> list[ReverseLines]:

@@ -38,9 +38,9 @@ from distinv.inventory.protocol.history import (
     Reversed,
     is_sale,
 )
+from distinv.inventory.protocol.level_key import LevelKey
 from distinv.inventory.protocol.outcomes import CountLineRow
 from distinv.inventory.protocol.rejections import Reason
-from distinv.inventory.state.cells import LevelKey
 from distinv.inventory.state.horizon import NEVER
 from distinv.wire.versions import Since
 

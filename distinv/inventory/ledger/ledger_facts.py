@@ -28,6 +28,7 @@ from distinv.inventory.protocol.history import (
     decode_effects,
     ledger_rows,
 )
+from distinv.inventory.protocol.level_key import LevelKey
 from distinv.inventory.protocol.queries import (
     CommandFacts,
     EntryFacts,
@@ -37,7 +38,6 @@ from distinv.inventory.protocol.queries import (
     LedgerRow,
     row_checksum,
 )
-from distinv.inventory.state.cells import LevelKey
 from distinv.inventory.state.tables import Tables
 
 _KINDS = frozenset([Kind.REVERSE.value, Kind.APPLY_COUNT.value, Kind.SET_ON_HAND.value])

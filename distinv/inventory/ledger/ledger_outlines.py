@@ -33,8 +33,8 @@ from distinv.inventory.protocol.history import (
     decode_effects,
     shipped_by,
 )
+from distinv.inventory.protocol.level_key import LevelKey
 from distinv.inventory.protocol.outcomes import CountRow
-from distinv.inventory.state.cells import LevelKey
 from distinv.inventory.state.side_tables import Quantities
 from distinv.inventory.state.tables import Tables
 

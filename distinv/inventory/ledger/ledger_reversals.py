@@ -17,7 +17,7 @@ from distinv.inventory.ledger.ledger_outlines import Outline, Outlines, OutlineS
 from distinv.inventory.protocol import causes, reasons
 from distinv.inventory.protocol.causes import Breakdown, combined, negated
 from distinv.inventory.protocol.history import SALE_KINDS, Kind
-from distinv.inventory.state.cells import LevelKey
+from distinv.inventory.protocol.level_key import LevelKey
 
 DEPTH_MAX = 100
 """Longest series of reversals to follow, in which each reverses the one before."""

@@ -16,8 +16,8 @@ from distinv._util.work import report_work
 from distinv.inventory.ledger.ledger_outlines import Outline, Outlines, OutlineStep
 from distinv.inventory.ledger.ledger_reversals import DEPTH_MAX, ReversalTracer
 from distinv.inventory.protocol.history import UNDO_REFERENCE, Kind
+from distinv.inventory.protocol.level_key import LevelKey
 from distinv.inventory.protocol.queries import EntryFacts, LedgerRow
-from distinv.inventory.state.cells import LevelKey
 
 Shares: TypeAlias = dict[tuple[str, str], int]
 """Signed units by reference and cause, in their booked order."""

@@ -9,7 +9,8 @@ from __future__ import annotations
 from collections import Counter
 
 from distinv.inventory.database.contents import Database
-from distinv.inventory.state.cells import LevelCell, LevelKey
+from distinv.inventory.protocol.level_key import LevelKey
+from distinv.inventory.state.cells import LevelCell
 
 
 class Shortfalls:

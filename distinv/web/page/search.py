@@ -13,6 +13,7 @@ from functools import partial
 from string import digits
 from typing import TypeAlias, TypeVar
 
+from distinv.api.checkout_references import CHECKOUT_PREFIX
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import Cursor, LedgerEntry, Page, Reservation
 from distinv.web.page.listing import Fetch, sku_filter
@@ -82,7 +83,7 @@ def _spellings_like(references: list[str], typed: str, common: list[str]) -> lis
     found = [known + number for known in prefixes if known.casefold() == prefix.casefold()]
     # A `Checkout` puts the name of its shop before the order number.
     for reference in references:
-        if shop := re.match("checkout:[^:]+:", reference):
+        if shop := re.match(f"{CHECKOUT_PREFIX}[^:]+:", reference):
             found += [shop[0] + spelling for spelling in common]
     return [spelling for spelling in found if len(spelling) <= LIMITS.reference_chars]
 
