@@ -83,12 +83,17 @@ class OrderHistory:
             if (stocktake := effect.stocktake) is not None:
                 is_mistakenly_applied = is_selected and effect.kind == Kind.APPLY_COUNT
                 is_rightly_discarded = not is_selected and stocktake.state == CountState.DISCARDED
+                # In both cases, the stocktake ends up without an effect on the stock, so its steps
+                # need no remedy. A discard that is itself a mistake has lost real counts.
                 if is_mistakenly_applied or is_rightly_discarded:
                     self._void_stocktakes.add(stocktake.id)
             if (reservation := effect.reservation) is None:
                 continue
             if is_selected and effect.kind in RESERVING:
                 self._mistaken.add(reservation.id)
+            # If a real command has used a mistaken reservation, for example by committing it after
+            # a payment, the order may be real and must stay. A release is no sign of that.
+            # Other reservations are skipped only to save memory: nothing looks them up.
             if is_selected or is_own(command) or reservation.id not in self._mistaken:
                 continue
             if effect.kind != Kind.RELEASE:
@@ -137,8 +142,11 @@ class OrderHistory:
                 f"{name} stays, because seq {self._used_by[reservation.id]} has used it since. "
                 "If the order is not real, select that seq too"
             )
+        # All steps of this reservation are mistakes, and the run releases it if it is still open.
         if reservation.id in self._mistaken and reservation.id not in self._used_by:
             return ""
+        # The reservation has ended, or has shipped a part. The correction of a shipment puts the
+        # goods back, but does not reserve them again.
         if reservation.state >= State.FULFILLED or effect.kind == Kind.FULFILL:
             return f"{name} is not opened again. If the order still needs goods, reserve them again"
         return f"the {effect.kind_name} of {name} stays. Amend or release it if necessary"

@@ -47,6 +47,8 @@ class Selection:
     actor: str | None = None
 
     def includes(self, command: PastCommand) -> bool:
+        # An expiry has no operations. The steps of an earlier undo are left out, or else a repeated
+        # `--since` would undo them.
         if not command.operations or is_own(command):
             return False
         if self.seqs and command.seq not in self.seqs:
@@ -74,6 +76,8 @@ class Selection:
         except InvalidRequest:  # The start is archived, lost in a restore, or not reached yet.
             return horizon
         for entry in earlier:
+            # `until` is inclusive. An entry at exactly `since` may follow other selected commands
+            # of the same time, so it is no safe start.
             if not isinstance(self.since, datetime) or entry.at < self.since:
                 return max(horizon, entry.seq - 1)
         return horizon
