@@ -60,10 +60,14 @@ class OrderBalance:
         # Seqs of different partitions cannot be compared, so the time comes first.
         for part in sorted(parts, key=lambda part: (part.movement.time_us, part.movement.seq)):
             movement = part.movement
+            # `_dated` needs the units that are left of each time of sale. A cancellation without a
+            # target was booked as a receipt, as in partitions, and uses up units of its time.
             if movement.kind in ("sale", "cancellation") and not movement.target:
                 for level in part.units:
                     sold = self.sold_by_time.setdefault(level, Counter())
                     sold.subtract(movement.deltas_by_time(level))
+            # Units leave by a sale, or by the undo of a return. Both can be reversed, but only the
+            # first counts as selling.
             if part.is_out:
                 self.reversible.setdefault(movement.seq, Counter()).update(part.left)
                 if movement.kind == "sale":
@@ -83,6 +87,8 @@ class OrderBalance:
         self.sales.setdefault(sale.seq, Counter()).update(units)
         self.sold_by.append(sale)
         is_partly_undone = units != sale.outgoing
+        # Each of these is only a part of its order. Two parcels of 1 mug make an order of 2, so
+        # `match_sales` must not take one for a repetition of the other.
         if sale.is_amendment or sale.is_parcel or is_partly_undone:
             self.is_composed = True
         if sale.is_amendment:
@@ -109,6 +115,8 @@ class OrderBalance:
         """
         sales = {seq: self.comparable(units) for seq, units in self.sales.items()}
         total = sum(sales.values(), Counter()) - self.comparable(self.amended)
+        # Several sales are added up if the ledger shows that they belong together, or if their sum
+        # fits the file, as sales of 2 and 3 mugs do if the file lists 5.
         if len(sales) <= 1 or self.amended or self.is_composed or kept <= total <= ordered:
             return total
         # Earlier releases sold an order again, and sold orders that reuse a reference.
@@ -138,6 +146,7 @@ class OrderBalance:
 
     def _dated(self, back: TakeBack) -> list[TakeBack]:
         """Divide units among the times at which they were sold, the latest first."""
+        # A sale that is only planned, or the undo of a return, has no time of sale in the ledger.
         if back.seq not in self.sales:
             return [back]
         sold = self.sold_by_time.get((back.sku, back.location), Counter())

@@ -79,6 +79,8 @@ class _Run:
         """Return whether these are serial numbers, which `position` continues."""
         if position < self._highest:
             return False
+        # A single number has no steps that could show a sequence, so the new one must be close to
+        # it: 1042 continues 1040, but 58317 does not.
         if len(self._positions) == 1:
             return _step(self._highest, position) <= _STEP_MAX
         if self._usual_step is None:
@@ -97,11 +99,14 @@ class InitialMove:
     @classmethod
     async def find(cls, backend: Backend, oldest: Page[LedgerEntry]) -> InitialMove | None:
         """Return the move that booked the first entry, if any. Pass the ledger's first page."""
+        # The first page can be empty although entries follow. Finding the first of them is slow, so
+        # that is done only if a move was recorded.
         if not oldest and oldest.next is not None and await was_moved(backend):
             oldest = await end_of_ledger(backend, newest=False)
         if not oldest:
             return None
         first = oldest.items[0]
+        # A move books the old stock by a `set` import, before anything else.
         if first.kind != "set_on_hand" or not looks_marked(first.note or ""):
             return None
         if not await was_moved(backend):
@@ -112,6 +117,7 @@ class InitialMove:
         """Return whether an order is known to be later than the move."""
         rows = [*order.of(*order.rows), *[line.row for line in order.emptied]]
         verdicts = {self._is_dated_later(row) for row in rows} - {None}
+        # Dates are better evidence than the number, and a single earlier date makes the order old.
         if verdicts:
             return all(verdicts)
         return self._is_numbered_later(_Serial.of(order.reference))
@@ -170,4 +176,6 @@ class InitialMove:
         for month_first in (False, True):
             if written := read_time(date, month_first=month_first):
                 verdicts.update(time_us > self.time_us for time_us in written.period())
+        # The date decides only if all its readings agree. 03/04 may be in March or in April, and
+        # the day of the move itself begins before the move and ends after it.
         return verdicts.pop() if len(verdicts) == 1 else None

@@ -33,6 +33,8 @@ class OtherReadings:
             written = WrittenTimes(column.cells())
             orders = written.spelling().orders
             chosen = choices[column.label].order
+            # `order` is that of day and month. Unless the user has chosen one that fits the column,
+            # an earlier import may have used any of them.
             for order in [chosen] if chosen in orders else orders:
                 readings.append(LineTimes(written, order))
         return readings

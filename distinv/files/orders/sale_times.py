@@ -70,6 +70,8 @@ def sale_time(day: str, used_us: int | None) -> SaleTime:
         return SaleTime(tuple(spans), "" if spans else text)
     used = _span_around(used_us)
     for span in spans:
+        # The booked time shows which reading of the date was meant. Of the two, the shorter span is
+        # kept, because 14:05 tells more sales apart than a whole day does.
         if span.start_us <= used_us < span.end_us:
             return SaleTime((min(span, used, key=lambda each: each.end_us - each.start_us),))
     if text:  # The import has stated one time for its whole file.

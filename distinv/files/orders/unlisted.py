@@ -78,6 +78,8 @@ class UnlistedItems:
 
     def _skus_to_leave_out(self, reference: str, rows: Sequence[ImportRow]) -> set[str]:
         skus = {row.sku for row in rows if row.sku in self.chosen and self._is_unlisted(row.sku)}
+        # A bag that has become an item stays out of the orders that were booked without it.
+        # Otherwise, they would all look changed.
         skus |= self._listed_since_sale(reference, rows)
         for code in self._ledger.unlisted_items(reference) | self._recorded(reference, rows):
             skus.add(self._first_pass.skus.get(code, code))  # It may have become a barcode.
@@ -126,6 +128,7 @@ class UnlistedItems:
         if not rows or "sold" in order.rows:
             return
         unlisted = {row.sku for row in rows if self._is_unlisted(row.sku)}
+        # An earlier import may have recorded these items, and one entry is enough.
         if unlisted - self._recorded(order.reference, rows):
             self.unrecorded.append(order.reference)
 
