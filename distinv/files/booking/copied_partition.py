@@ -20,6 +20,7 @@ async def suspend_ownership(backend: Backend, rows: Iterable[ImportRow]) -> None
     """
     records = (row.item for row in rows if row.sku == LAYOUT_SKU)
     copied = await backend.run_blocking(lambda: next(records, None))
+    # The record's name says which SKUs a partition owns, so a row without one changes nothing.
     if copied is None or copied.name is None:
         return
     with suppress(UnknownItem):

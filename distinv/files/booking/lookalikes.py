@@ -65,8 +65,11 @@ def origin_of(command: BatchOutline, batch: BatchOutline) -> Literal["import", "
         return "other"
     is_near = distance <= _NEAR_BATCHES
     earlier = min(batch, command, key=lambda outline: outline.number)
+    # A full batch makes a further one likely, even from another client or after a pause.
     if is_near and earlier.lines >= _FULL_ROWS:
         return "import"
+    # Normally, only the last batch of a file is small, so nothing should follow it. It is also odd
+    # if the import's rows had no notes in one batch, but all have one in this command.
     follows_last_batch = max(earlier.lines, earlier.units) < _FULL_ROWS
     is_sent_apart = command.actor != batch.actor or abs(command.time_us - batch.time_us) > _PAUSE_US
     oddities = sum([follows_last_batch, is_sent_apart, not is_near, not batch.has_own_notes])

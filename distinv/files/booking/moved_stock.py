@@ -40,6 +40,7 @@ async def is_move(backend: Backend, path: Path, table: Table) -> bool:
         return False
     # The oldest booking is slow to find, because the commands of the whole catalog precede it.
     latest = await end_of_ledger(backend, newest=True)
+    # An empty ledger proves that nothing was booked only if nothing has been archived.
     return not latest and not latest.archived_to
 
 

@@ -42,6 +42,8 @@ class Pacing:
         """Update `in_flight_max` after the oldest batch has completed."""
         sent_at, place = self._sent.popleft()
         batch_us = max(1, (monotonic_us() - sent_at) // place)
+        # A probe is sent only while no batch is in flight, because it would otherwise measure the
+        # wait for that batch. Further probes can only lower the estimate, so they stop at 1.
         while self._probes_left and not self._sent and self._batches_needed(batch_us) > 1:
             await self._measure_round_trip()
         self.in_flight_max = self._batches_needed(batch_us)

@@ -55,6 +55,7 @@ class Tally:
         if line in self.rejected:
             return
         self.ignored.pop(line, None)
+        # Only the file of rejected lines needs every message, so they otherwise take no memory.
         self.rejected[line] = text if self.keeps_problems else ""
         if len(self._errors) < ERRORS_KEPT:
             message = text if question is None else explain([question])

@@ -56,6 +56,8 @@ class ItemUndo:
                 self._obstacles[sku] = Message("any earlier values of the item have been archived")
             return []
         point_to_restore = self._point_to_restore(sku)
+        # This test follows `_point_to_restore`, so that a repeated undo still reports an archived
+        # reorder point.
         if sku in history.run.reverted:
             return []
         current = history.items.get(sku)
