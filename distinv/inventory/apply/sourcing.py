@@ -56,7 +56,7 @@ def _allocate(
         checks_history = is_late
     allocation = _Allocation(transaction, operation.sourcing, recorder, is_late=is_late)
     candidates = operation.sourcing.locations
-    if candidates is None:
+    if candidates is None:  # The order has only a safety stock, and no choice of locations.
         allocation.take_placed(operation.lines, operation.location)
     else:
         placed = tuple([line for line in operation.lines if line.location])
@@ -97,6 +97,7 @@ class _Allocation:
         """Take the lines that have no choice of locations. Call this before `take_unplaced`."""
         self.taken = dict(self._transaction.tables.summed(lines, default_location))
         for cell in self.taken:
+            # A late sale takes no stock from a counted level, so that need not be sellable now.
             if not cell.location.sellable and not self._is_counted(cell):
                 raise OperationRejected(Reason.NOT_SELLABLE, cell.location.name)
         self.short += shortages(self.taken.items(), self._supply)
@@ -121,6 +122,7 @@ class _Allocation:
             self._excluded = self._never_stocked(wanted, sellable)
         chosen = self._choose(wanted, sellable)
         placed = dict(self.taken)
+        # If no candidate is sellable, none is chosen, and a shortage names them all.
         label = _label(chosen or distinct)
         for sku, quantity in wanted.items():
             found = self._take(sku, quantity, chosen)
@@ -128,6 +130,7 @@ class _Allocation:
                 self.short.append(ShortageRow(sku, label, quantity, found))
         if checks_history:
             for cell, quantity in self.taken.items():
+                # A level that the caller named is certain, unless it also supplies other lines.
                 was_chosen = quantity != placed.get(cell)
                 if was_chosen and self._is_counted(cell):
                     self._check_certain(cell, sellable)
@@ -210,6 +213,8 @@ class _Allocation:
             if self._is_counted(other):
                 continue
             if was_stocked:
+                # A level that is simply sold out has no stock that could be too high. At one with a
+                # shortfall, goods are known to leave although the books lack them.
                 is_plausible = other.on_hand != 0 or other.shortfall != 0
             else:  # Even a level that is empty now is likelier than one that never had the item.
                 is_plausible = timeline.was_stocked(other)

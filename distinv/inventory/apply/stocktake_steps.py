@@ -196,6 +196,7 @@ def comparable_lines(
 ) -> Iterator[tuple[LevelCell, CountLineRow]]:
     """Yield the lines that can be placed in the history of their level, each with that level."""
     tables = transaction.tables
+    # Since a line was counted, its location or item may have been deleted, or its unit changed.
     if tables.find_location(location) is None:
         return
     for line in reporting_work(lines):

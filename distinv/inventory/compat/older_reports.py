@@ -102,6 +102,8 @@ class _Report:
                     continue
                 if starts_at_archive and (line.shortfall or effect.kind == Kind.SHORTFALL):
                     self.may_be_wrong = True
+                # A sale at 9:59 is entered at 10:01, after a count at 10:00 that contains it. The
+                # client would take it for too recent to be late, and subtract it from the count.
                 if type(exact_us) is int and row.time_us - GRACE_US < exact_us < overwritten_us:
                     self.may_be_wrong = True
 
@@ -119,6 +121,8 @@ class _Arrival:
             self.may_be_in_report = False  # The pages were a watch's, and an export begins now.
         if not self.may_be_in_report:
             return False
+        # A report ends with the latest seq and then all levels (step 4). Any other query after the
+        # latest seq shows that the client is not in one.
         if self.last_query == _LATEST_SEQ:
             self.may_be_in_report = False
             return query == _ALL_LEVELS and (self.has_new_rows or _may_misdate(tables, ()))
@@ -151,6 +155,8 @@ class OlderReports:
         arrival = self._arrivals.get(client)
         if arrival is not None and arrival.must_refuse(tables, query, result):
             return Failure(tables.database.state.seq, VersionMismatch.code, _INTERRUPTED)
+        # These branches are step 4, steps 1 and 2, and step 3. The client learns the seq at a
+        # moment from a listing that matches no level.
         if query == _ALL_LEVELS:
             self._reports.pop(client, None)
         elif type(query) is PastLevelListQuery and query.listing == _NO_LEVELS:
@@ -161,6 +167,8 @@ class OlderReports:
         return result
 
     def _on_first_history(self, client: NodeId, query: HistoryQuery) -> None:
+        # A client that begins with a page may be in step 3. One that asks for the latest seq is
+        # taken to be at step 1, so this server sees all of its report.
         if query.after is not None and query.limit > 1:
             self._arrivals[client] = _Arrival(may_be_in_report=True)
         elif query == _LATEST_SEQ:
@@ -174,6 +182,7 @@ class OlderReports:
         report = self._reports.setdefault(client, _Report())
         if len(self._reports) > _CLIENTS_MAX:
             del self._reports[next(iter(self._reports))]
+        # Step 2 shows that the report is by event date, so it can be refused at once.
         if moment == _FIRST_TIME:
             if _may_misdate(tables, report.bounds):
                 return self._refuse(client, result)
@@ -184,6 +193,8 @@ class OlderReports:
             if moment != _FIRST_SEQ:
                 report.bounds.append(seq)
             elif report.bounds:
+                # A report with an end but no start has no step 2. It shows that it is by event date
+                # only when it reads beyond its end.
                 report.by_event_after = report.bounds[-1], 0
                 report.may_be_wrong |= _may_misdate(tables, [report.bounds[-1]])
             if report.by_event_after is not None:
@@ -205,6 +216,8 @@ class OlderReports:
         if report.may_be_wrong and page.end > end:
             if query.after >= end:
                 return self._refuse(client, page)
+            # End the page with the period. A report by booking date stops there, whereas one by
+            # event date asks for the next page, and is refused above.
             rows = tuple(row for row in page.rows if (row.seq, row.number) <= end)
             page = replace(page, rows=rows, end=end, end_checksum=tables.ledger.checksum(end))
         report.positions.append(page.end)
@@ -240,6 +253,8 @@ def _may_misdate(tables: Tables, bounds: Collection[int]) -> bool:
                 continue
             for level in _overwritten_levels(record.effects) & tables.shortfalls.units.keys():
                 changed_seq = tables.level(*level).version
+                # The client dates the shortfall at the overwrite, say at seq 10. If the level last
+                # changed at seq 30, the shortfall may really lie after a bound at seq 20.
                 if not bounds or any(record.seq <= bound < changed_seq for bound in bounds):
                     return True
             cost += sum(len(effect.lines) for effect in record.effects)

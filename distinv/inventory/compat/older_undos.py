@@ -38,6 +38,7 @@ def misses_overwrite(ledger: LedgerTable, undo: ReverseLines) -> bool:
         for seq in ledger.landmark_candidates(location, undo.seq + 1):
             report_work()
             later = None if seq is None else ledger.record(seq)
+            # An overwrite that has been reversed is no longer in force.
             if later and levels & _overwritten_levels(later) and not ledger.reverser_of(later.seq):
                 return True
     return False

@@ -65,6 +65,7 @@ def reverse(transaction: Transaction, operation: ReverseLines) -> None:
         recorder = MovementRecorder.never_late(transaction)
     else:
         withdraw_counts(transaction, deltas, record.seq)
+        # Goods that really move do so at their own time, and a correction at that of the mistake.
         if is_return or isinstance(about.occurred, NeverLate):
             recorder = MovementRecorder.of(transaction, about)
         else:

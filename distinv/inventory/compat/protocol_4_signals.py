@@ -17,6 +17,8 @@ def search_all(tables: Tables, after: str) -> Iterator[str]:
     sellable = {cell.name for cell in tables.unsorted_locations() if cell.sellable}
     level: Row | None = ("",)
     for sku, reorder_point, signals in tables.database.thresholds.after((after,)):
+        # Both tables are sorted by SKU, and `level` is the next unread level, or None at the end.
+        # If it belongs to an item without a reorder point, the scan jumps ahead to this SKU.
         if level is not None and level[0] < sku:
             levels = tables.database.levels.scan((sku,))
             level = next(levels, None)
