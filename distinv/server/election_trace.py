@@ -112,6 +112,8 @@ class ElectionTrace:
             return
         description = self._describe(message)
         lines = self._lines
+        # The last line can gain a receiver only if the driver has not taken it yet, and nothing
+        # else has been logged since.
         if lines and lines[-1] is self._last_line and description == self._last_description:
             previous = lines.pop()
             line = replace(previous, text=f"{previous.text}, {receiver}")

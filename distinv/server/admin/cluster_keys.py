@@ -80,6 +80,7 @@ class ClusterKeys:
             )
         for key in held:
             if key in dropped:
+                # The keyring refuses to drop the key in use, so switch to one that stays.
                 self.change("use", kept[0])
                 self.change("drop", key)
 

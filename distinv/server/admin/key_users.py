@@ -66,6 +66,7 @@ class KeyUsers:
         self.update(now)
         found: dict[bytes, list[KeyUser]] = {key: [] for key in self._endpoint.key_prints}
         for (name, host, server, key), seen_at in reversed(self._seen.items()):
+            # A server needs its key even if a revoked credential has the same name.
             if key in found and len(found[key]) < _NAMED_MAX and (server or name not in revoked):
                 silent_s = max(0, now - seen_at) // 1_000_000
                 found[key].append(KeyUser(name, host, silent_s, server))

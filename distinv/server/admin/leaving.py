@@ -56,6 +56,7 @@ class Leaving:
             return None
         self.next_check_at = now + self._timing.heartbeat_us
         node = self._node
+        # A new leader is asked at once, but the same leader only after its time to answer is up.
         if node.leader is None or (node.leader == self._asked_leader and now < self._retry_at):
             return None
         self._asked_leader, self._retry_at = node.leader, now + self._timing.admin_timeout_us

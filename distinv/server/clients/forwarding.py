@@ -78,6 +78,7 @@ class Forwarder:
         reply to send.
         """
         key = (0, each.nonce) if each.kind == "opened" else (each.session, each.number)
+        # After a "gap", another attempt may still take effect. A "dropped" command has no result.
         if key not in self.waiting or each.kind not in _ANSWERED:
             return None
         waiter = self._drop(key)
@@ -89,6 +90,7 @@ class Forwarder:
                 return waiter.client, SessionEnded(each.session)
             case "result":
                 return waiter.client, Reply(*key, each.result)
+        # The only remaining kind is "expired".
         return waiter.client, RequestNotAppended(*key, waiter.copy, "session_expired", "", 0, None)
 
     def on_rejected(self, message: RequestNotAppended) -> NodeId | None:

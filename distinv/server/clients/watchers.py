@@ -69,6 +69,7 @@ class Watchers:
         at = self.deadline()
         if at is None or at > now:
             return []
+        # A watcher that times out is answered at once, but changes are sent only at the set pace.
         checks = self._has_changes and now >= self._next_send_at
         ready = [
             watcher
@@ -78,6 +79,7 @@ class Watchers:
         if checks:
             self._has_changes = False
             if ready:
+                # With 30 watchers, the pause is three times as long as with 10 or fewer.
                 crowd = max(1, len(self.waiting) // AT_FULL_PACE)
                 self._next_send_at = now + crowd * self._timing.watch_pace_us
         for watcher in ready:

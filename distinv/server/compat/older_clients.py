@@ -26,6 +26,7 @@ _REASONS_SINCE = {"permission_denied": Since.CLAIMS, "store_damaged": Since.ROW_
 def for_protocol(protocol: int, message: Any, machine: Machine) -> Any:
     """Return the message, converted to a client's protocol version if necessary."""
     kind = type(message)
+    # A reason that the client does not know becomes a final rejection that it does know.
     if kind is RequestNotAppended and protocol < _REASONS_SINCE.get(message.reason, 0):
         return replace(message, reason="invalid_request")
     if kind is Reply and protocol < Since.MARKS:

@@ -43,6 +43,8 @@ class MissedEntries:
             recipient = self._recipients.get(peer)
             if recipient is None:
                 recipient = self._recipients[peer] = _Recipient()
+            # Entries 8 and 9 extend a range of 5 to 7. After a gap or under a new ballot, the range
+            # starts again.
             if recipient.entrusted.stop == first and recipient.ballot == message.ballot:
                 recipient.entrusted = range(recipient.entrusted.start, stop)
             else:
@@ -67,6 +69,7 @@ class MissedEntries:
         is_long_ago = now - recipient.missed_at > self._timing.alarm_us
         if is_long_ago and recipient.messages_since_miss > _FORGIVING_MESSAGES:
             recipient.misses = 0
+        # A peer that was down would have missed the entries with any strategy.
         if not recipient.was_down:
             recipient.misses += 1
             recipient.missed_at = now

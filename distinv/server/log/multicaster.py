@@ -117,6 +117,7 @@ class Multicaster:
         label = (f"{name}#{switches}" if switches else name)[-_NAME_CHARS_MAX:]
         self.report = "" if self.strategy is None else label
         """The value of `HeartbeatAck.multicast`, unless the strategy fails."""
+        # None is the report of a server before protocol 3, which names no instance.
         self._same = (label, None)
         """The reports of the peers that the strategy serves."""
         self._switches = switches
@@ -197,6 +198,8 @@ class Multicaster:
         and otherwise from the group.
         """
         strategy, body = self.strategy, message.body
+        # Invariant 2. A server before protocol 3 sends the instance 0, which is accepted unless the
+        # cluster has switched.
         if message.instance != self._instance and (message.instance or self._switches):
             return
         if strategy is not None:
@@ -204,6 +207,8 @@ class Multicaster:
                 "on_message", lambda: strategy.on_message(incoming.peer, body, now), now
             )
         elif incoming.fresh and not self.failed_in_turn:
+            # Without a strategy, only the link keeps the order, so bodies from the group are
+            # dropped.
             self._deliver_body(incoming.peer, body, now)
 
     def observe(self, peer: NodeId, message: object, now: int) -> None:
@@ -212,14 +217,19 @@ class Multicaster:
             self._on_ack(peer, message, now)
         elif type(message) is HeartbeatAck:
             was_served = self._reported.get(peer, "") in self._same
+            # A server before protocol 3 always reports None. That must not replace the "" with
+            # which `_on_mismatch` has taken it off the strategy.
             if message.multicast is not None or peer not in self._reported:
                 self._reported[peer] = message.multicast
             if was_served and message.multicast not in self._same:
+                # Invariant 3: the peer has changed its strategy, and may have dropped the last
+                # message.
                 self._context.step(events.MulticastEnded(peer), now)
         elif type(message) is AppendMismatch:
             self._on_mismatch(peer, message, now)
 
     def _on_mismatch(self, peer: NodeId, mismatch: AppendMismatch, now: int) -> None:
+        # A server before protocol 3 counts as using the same strategy only until its first miss.
         if self._reported.get(peer, "") is None:
             self._reported[peer] = ""  # The peer may be unable to read the strategy's messages.
             return
@@ -276,6 +286,8 @@ class Multicaster:
         self._called_at = now
 
         def call() -> Iterable[MulticastAction]:
+            # `at` may come from a `deadline()` that raised. If it raises here too, the strategy is
+            # disabled.
             due = strategy.deadline()
             return () if due is None or due > now else strategy.on_deadline(now)
 

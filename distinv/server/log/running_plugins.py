@@ -73,6 +73,8 @@ class RunningPlugins:
         context, own = self._context, self._context.settings.election_label
         random = plugin_random(context.random)
         self.problems.pop("election", None)
+        # The name is empty in a state before the first switch. The server then runs its own
+        # election, as it does if the chosen one fails to start (invariants 1 and 3).
         election = self._start("election", name, random, own, own) if name else None
         if election is None:
             name = own

@@ -41,6 +41,8 @@ class AddressHints:
         """Start a handshake with each server for which no better address is known."""
         endpoint = self._endpoint
         for peer, address in self.addresses.items():
+            # If the endpoint has another address, such as that of a beacon, a hint that may be
+            # stale must not replace it.
             if not endpoint.connected(peer) and endpoint.address_of(peer) in (None, address):
                 endpoint.connect(peer, address, now)
 

@@ -166,8 +166,11 @@ class Announcer:
         own_id = endpoint.cluster_id
         if beacon.cluster_name != self._settings.cluster_name:
             return False
+        # A broadcast also reaches its sender. `duplicate_identity.py` deals with another process
+        # that uses this id.
         if incoming.peer == self._node.self_id:
             return False
+        # If the sender's cluster has been dissolved, the sender is told so, and is not a peer.
         if self._dissolving.on_beacon(incoming, beacon, now):
             return False
         if own_id and beacon.cluster_id:  # Both servers belong to a cluster.
@@ -226,7 +229,8 @@ class Announcer:
     def _alarm(self, incoming: Incoming, beacon: Beacon, now: int) -> None:
         """Log a duplicate cluster name once a minute, and notify the other cluster."""
         self._notify_foreign_server(incoming, now)
-        # Its leader tells all its servers. With data on both sides, this cannot dissolve either.
+        # The sender may be a follower, so also notify its leader, which tells all its servers.
+        # Both clusters must have data, so that this beacon cannot make either of them dissolve.
         if beacon.leader_address is not None and beacon.has_data and self._node.has_client_data:
             self._introduce(beacon.leader_address, incoming, now)
         if not self._alarms.allows(beacon.cluster_id, now):

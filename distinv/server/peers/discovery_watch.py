@@ -33,6 +33,7 @@ class DiscoveryWatch:
         label = self._context.settings.discovery_label
         if label == "static":
             return  # A list is only meant to introduce a server, and may be empty or outdated.
+        # Missing beacons say nothing about the discovery unless another server is known to run.
         if not self._hears_a_voter(now) or self._has_a_peer(targets):
             self._fruitless = 0
             return

@@ -99,6 +99,7 @@ class Dissolving:
             for each in self.remembered:  # The sender may be waiting to join one of these.
                 self._send_dissolved(each, incoming, now)
         elif own and beacon.cluster_id != own and beacon.leader:
+            # The sender is in another cluster, which answers a probe only if it has a leader.
             self._maybe_probe(incoming, beacon, now)
         return False
 
@@ -118,6 +119,8 @@ class Dissolving:
             return
         timing, other = self._timing, self._others.pop(beacon.cluster_id, None)
         if other is None or now - other.last_seen > 4 * timing.beacon_us:
+            # The first beacon only starts the wait. A cluster that has long been silent counts as
+            # new.
             if len(self._others) >= self._limits.servers_max:
                 del self._others[next(iter(self._others))]
             self._others[beacon.cluster_id] = _OtherCluster(now, now)
@@ -146,6 +149,7 @@ class Dissolving:
         self, message: ClusterProbeReply, now: int
     ) -> OtherClusterFound | None:
         other = self._others.get(message.cluster_id)
+        # Only a timely reply to the latest probe proves that the other cluster is alive now.
         if other is None or not other.nonce or other.nonce != message.nonce:
             return None
         if now - other.probed_at > self._timing.beacon_us:
@@ -162,8 +166,10 @@ class Dissolving:
         named = message.cluster_name == self._settings.cluster_name and message.cluster_id
         if not named or incoming.cluster_id == message.cluster_id:
             return None
+        # An uninitialized server may be waiting to join the dissolved cluster.
         if node.bootstrap is not None:
             return ClusterGone(message.cluster_id, message.successor)
+        # A server that has a leader would learn of a dissolution from the log.
         if message.cluster_id == own and not node.hears_leader():
             self.reported = Dissolved(own, message.successor)
         return None

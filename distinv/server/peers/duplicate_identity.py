@@ -118,6 +118,7 @@ class DuplicateIdentity:
         self, probe: IdentityProbe, address: Address, now: int
     ) -> list[IdentityProbe | IdentityConflict]:
         """Return the responses to a probe for our id: a reply, and possibly a counter-probe."""
+        # A probe with our boot number is our own, which a broadcast has returned.
         if probe.node != self._node or probe.boot == self._boot:
             return []
         answers: list[IdentityProbe | IdentityConflict] = [
@@ -132,6 +133,7 @@ class DuplicateIdentity:
     def on_identity_conflict(self, claimed: IdentityConflict, address: Address, now: int) -> None:
         """Handle a reply from a process with our id, and decide which of the two must stop."""
         asked_us = self._uptime_by_nonce.get(claimed.nonce)
+        # A reply with an unknown nonce may be a replay, and so does not prove a live duplicate.
         if asked_us is None or claimed.node != self._node or claimed.boot == self._boot:
             return
         state = self._state_of(address, now)
@@ -161,6 +163,8 @@ class DuplicateIdentity:
         """
         if other.up_us > now_us:
             return True
+        # If we asked at an uptime of 100 ms and it is now 104 ms, an answer of 102 ms does not show
+        # who was first. The process with the lower boot number then counts as the first.
         return asked_us <= other.up_us and other.boot < self._boot
 
     def _up_us(self, now: int) -> int:

@@ -48,6 +48,8 @@ class Rejoining:
         lost = self._lost
         if beacon.cluster_id != lost.cluster_id or now < self._trusts_from:
             return
+        # Winning an election is not enough. A leader's `no_quorum_us` becomes 0 only when it
+        # serves.
         is_serving = beacon.leader == source and not beacon.no_quorum_us
         if is_serving:
             node = lost.node or self._context.node.self_id

@@ -47,16 +47,19 @@ def membership_problem(sequencer: Sequencer, server_list: ServerList, *, is_fetc
     if not sequencer.owns_log:
         return ""  # A shared log has no voters.
     node = cast("Replica", sequencer)
+    # The next two tests are rule 1.
     if is_fetching and not node.is_repairing:  # A repair is reported as `Tick.withdrawn`.
         return "the server is fetching a snapshot"
     if _may_need_snapshot(node):
         return "the server is catching up with the leader"
     running = server_list.stored_indexes()
     sets = _sets_in_use(node, running)
+    # Rule 2 covers a server that lacks a vote, and rules 3 and 4 cover the leader.
     if not _votes_in_all(sets, node.self_id):
         return _learner_problem(node, server_list, sets, running)
     if isinstance(node.role, Leader):
         return _leader_problem(node, server_list, sets, running)
+    # Rule 5 covers a follower that votes.
     for voter in node.other_voters():
         if voter in running and voter != node.leader and server_list.contacts.is_awaiting(voter):
             return f"the server has not heard from the voter {node.name_of(voter)} yet"
@@ -109,6 +112,7 @@ def _learner_problem(
     if is_safe and server_list.shows_absent_servers():
         return ""
     if node.is_voter(node.self_id):
+        # The server votes in the newest set, but an earlier set without it is still in use.
         return "the server is waiting for the other voters to store the new voter set"
     if is_safe:
         return "the server has no vote, and does not know yet which voters are running"
@@ -122,6 +126,7 @@ def _leader_problem(
     node: Replica, server_list: ServerList, sets: VoterSets, running: Collection[NodeId]
 ) -> str:
     voters = [server for server in running if _votes_in_all(sets, server)]
+    # Rules 3 and 4 need three running voters. If one of three is down, the leader stays ready.
     if len(voters) < _SERVERS_MIN:
         return ""
     if not _has_spare(sets, running):

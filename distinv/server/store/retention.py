@@ -40,6 +40,7 @@ class Retention:
         if not context.node.owns_log:
             return  # The server reads the shared log instead.
         if applied >= self._normal_limit():
+            # An ordinary compaction keeps all the entries that this server still needs.
             return
         if len(self._holds) >= context.limits.servers_max:
             del self._holds[next(iter(self._holds))]

@@ -97,6 +97,8 @@ class SnapshotSender:
             return self._read_chunk(snapshot, pull, now, for_backup=for_backup)
         if applied > pull.above:  # A new snapshot would suit the receiver.
             self._want_new_snapshot(base, now, for_backup=for_backup)
+        # A problem sends the receiver to another server, so an earlier failure is reported only
+        # while no new attempt is running or allowed.
         will_retry = self._making or now >= self._next_snapshot_at
         return SnapshotPart(None, 0, b"", "" if will_retry else self.problem)
 
@@ -134,6 +136,8 @@ class SnapshotSender:
         """Ask for a new snapshot, unless the current one must be kept for now."""
         if self._snapshot is not None:
             if now < self._next_snapshot_at:
+                # No replacement may be started yet, and the current snapshot may suit other
+                # receivers.
                 return
             # Let a transfer finish first, or frequent backups could restart it forever.
             kept_until = self._in_use_until
@@ -193,6 +197,8 @@ class SnapshotSender:
         The fault may be in the store, in its copy or on the receiver's disk. A fresh copy that this
         server checks itself tells them apart.
         """
+        # Most reports reject nothing. Each goes to all servers, so a rejected snapshot may also be
+        # another server's.
         if not digest or digest != self._unchecked_digest:
             return False
         if digest == self._checked_digest:

@@ -96,6 +96,7 @@ class Survey:
         """Return the servers that cannot apply a log that is compacted up to the index `base`."""
         behind = set()
         for peer, report in self.last_reports.items():
+            # A server whose store lags needs no snapshot if its own log reaches the base.
             stored_index = max(report.applied, self.servers[peer].index)
             if stored_index < base:
                 behind.add(peer)
