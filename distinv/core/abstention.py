@@ -37,4 +37,6 @@ class Abstention:
             if self.never_vote and not votes:
                 self.since = index
         elif votes and index > self.since:
+            # Only a set after the removal is a promotion (invariant 2). A lagging log may still end
+            # with an earlier set that lists this server.
             self.since = None

@@ -30,6 +30,7 @@ class Backlog:
             return
         while awaited and awaited[0].commit <= applied:
             self._current_at = awaited.popleft().time
+        # A skipped sample can only make the backlog seem longer than it is.
         if len(awaited) < _SAMPLES_MAX:
             awaited.append(_Sample(now, commit))
 

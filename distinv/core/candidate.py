@@ -125,12 +125,14 @@ class Candidate:
         if reply.granted:
             if source not in self._granted:
                 self._granted.append(source)
+            # A voter that has denied is asked again, and may have lost its leader since.
             if source in self._denied:
                 self._denied.remove(source)
             if is_quorum(self._node.sets, self._granted):
                 self._prepare()
         elif source not in self._granted:
             # The voter has denied the pre-vote, but may soon notice the leader's failure too.
+            # Messages can be reordered, which is why a denial after a grant does not get here.
             if self._node.now + self._denied_retry_us < self._retry_at:
                 self._retry_at = self._node.now + self._denied_retry_us
                 self._denied_retry_us *= 2
@@ -189,6 +191,8 @@ class Candidate:
     def on_persisted(self, log_grew: bool) -> None:
         """Count this server's own promise once it is durable, and start the campaign timeout."""
         node = self._node
+        # The write that has completed may be an earlier one than the promise. A later one must not
+        # restart the timeout.
         if (
             self._stage is Stage.PREPARE
             and node.self_id not in self._promises
@@ -206,6 +210,8 @@ class Candidate:
             self._node.clocks.observe(source, promise.clock_us, self._node.now)
         if source not in self._promises:
             self._promises[source] = promise
+            # Once the pull has begun, a quorum has promised, and a further promise must not change
+            # the chosen log.
             if self._stage is Stage.PREPARE:
                 self._count_promises()
 
@@ -255,6 +261,8 @@ class Candidate:
         if self._stage is not Stage.PREPARE or rejection.ballot != self.ballot:
             return
         self._highest = max(self._highest, self._plausible(rejection.promised))
+        # A promise still counts if its sender rejects a repeated `Prepare`, which it does once it
+        # has promised a higher ballot.
         if source not in self._denied and source not in self._promises:
             self._denied.append(source)
         if not can_win(self._node.sets, self._denied):
@@ -314,6 +322,7 @@ class Candidate:
         if self._stage is not Stage.SYNCHRONIZE or reply.ballot != self.ballot or target is None:
             return
         if not reply.held:  # The source no longer has the target entry.
+            # A `Pull` is retried, so the same source may report this twice.
             if source in self._sources:
                 self._sources.remove(source)
             if self._sources:
@@ -333,6 +342,8 @@ class Candidate:
             )
             return
         if not reply.entries:
+            # The source lacks our entry at `_try_after`. A more up-to-date log contains all of our
+            # committed entries, unless a disk was rolled back.
             if self._try_after <= node.commit:
                 node.contradict(source, self._try_after)
                 self._give_up(f"{node.name_of(source)} has a conflicting history")
@@ -348,6 +359,8 @@ class Candidate:
     def _adopt_pulled(self, reply: PullReply, target: Position) -> None:
         node = self._node
         entries = tuple(entry for entry in reply.entries if entry.index <= target.index)
+        # Ballots never decrease along a log, so an entry with a higher ballot than the target's
+        # cannot be part of the promised log.
         if (
             not entries
             or not follows(reply.after, entries)

@@ -34,6 +34,8 @@ class CatchUp:
 
     def on_append_ack(self, source: NodeId, progress: FollowerProgress, ack: AppendAck) -> None:
         """Continue a catch-up if the follower answers a probe, or has more than was sent to it."""
+        # During a catch-up, the current chunk begins after `progress.sent`, so only a higher
+        # acknowledgement shows progress. A streaming follower gets its entries from `pacing.py`.
         is_ahead_of_catch_up = progress.mode is Mode.CATCH_UP and ack.verified > progress.sent
         if progress.mode is not Mode.PROBE and not is_ahead_of_catch_up:
             return
@@ -111,6 +113,7 @@ class CatchUp:
         node, log = self._node, self._node.log
         previous = log.position(progress.sent)
         if previous is None:
+            # The entries that the follower needs next have been compacted.
             self._send_snapshot_needed(peer, progress)
             return
         if progress.sent == log.last_index:
@@ -120,6 +123,8 @@ class CatchUp:
         rest = log.last_index - progress.sent
         if rest <= node.limits.append_window_entries:
             entries = log.bodies(progress.sent + 1, log.last_index, node.limits.pull_bytes)
+            # If the rest is in memory and fits in one message, the follower can stream at once.
+            # Otherwise, the driver reads and sends a chunk.
             if entries is not None and len(entries) == rest:
                 message = Append(
                     self._ballot, previous, tuple(entries), node.commit, self._reads.round

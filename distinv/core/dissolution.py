@@ -39,6 +39,8 @@ def on_other_cluster(node: Replica, event: OtherClusterFound) -> None:
 def may_dissolve(node: Sequencer) -> bool:
     """Return whether this server leads an idle cluster that holds no client data."""
     role = node.role
+    # `has_client_data` covers only applied entries, so no command may be queued or unapplied.
+    # During a transfer, a further entry would delay the successor.
     return (
         isinstance(role, Leader)
         and role.serving

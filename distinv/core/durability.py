@@ -99,6 +99,8 @@ class Durability:
     def persisted(self, write_id: int, now: int) -> list[Effect]:
         """Mark writes up to `write_id` as durable, and return the effects held for them."""
         duration_us = now - self._busy_since
+        # A write that hung says nothing about the disk's usual speed, and could stretch every
+        # timeout that is derived from `slowest_us`.
         if self._pending and self._pending[0].write_id <= write_id and duration_us < self._hung_us:
             self._durations.append(duration_us)
         while self._pending and self._pending[0].write_id <= write_id:

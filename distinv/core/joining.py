@@ -19,6 +19,7 @@ def on_beacon(node: Replica, event: BeaconSeen) -> None:
     beacon = event.beacon
     if beacon.cluster_name != node.cluster_name or event.source == node.self_id:
         return
+    # Servers with different limits could compute different results from the same log.
     if node.limit_options.excludes(beacon):
         if node.bootstrap is not None:
             node.bootstrap.on_incompatible(beacon, node.now)
@@ -27,8 +28,11 @@ def on_beacon(node: Replica, event: BeaconSeen) -> None:
         run_bootstrap_actions(
             node, node.bootstrap.on_beacon(event.source, beacon, node.now, event.address)
         )
+    # A server that belongs to one cluster must not ask another with the same name for its log.
     if node.bootstrap is not None and node.bootstrap.joins not in (0, beacon.cluster_id):
         return
+    # Only a leader handles `Join`. A new leader knows only the voters, so a learner must ask a
+    # leader with a higher ballot even while it still hears the previous one.
     leads = beacon.cluster_id != 0 and beacon.leader == event.source
     if leads and (node.wants_log() or beacon.ballot > node.leader_ballot):
         node.send(event.source, Join(node.server_name))

@@ -63,6 +63,8 @@ class LateNominations:
         is_new_leader = ballot != self._ballot
         self._vacancy = None
         self._ballot = ballot
+        # Without a vacancy, the plugin was never asked for a leader. If the ballot is unchanged,
+        # the suspicion was false (invariant 2).
         if vacancy is None or not is_new_leader:
             return ""
         is_late = self._was_late(vacancy, now)
@@ -72,6 +74,7 @@ class LateNominations:
         late = sum(self._were_late)
         if late > _LATE_MAX:
             return self._warning(f"in {late} of the last {len(self._were_late)} elections")
+        # Packet loss cannot explain a plugin that did not even try, so one election is enough.
         if by_own_watchdog and not vacancy.has_plugin_tried:
             return self._warning("and sent no message to one")
         return ""

@@ -68,6 +68,7 @@ class LeadershipTransfer:
         node.transfer_backoff.on_attempt(target, node.now)
         self.target = target
         self.until = node.now + self.timeout_us
+        # Backdate the last request, so that `advance` can send the first one without delay.
         self.ordered, self._ordered_at = False, node.now - node.timing.heartbeat_us
         self.advance()
 
@@ -152,10 +153,14 @@ class LeadershipTransfer:
         This server must apply the entry `serve_from` before it serves.
         """
         node = self._node
+        # `serve_from` is normally this leader's no-op, for which every new leader has to wait. Only
+        # the committed entries before it are a backlog.
         has_backlog = node.applied < min(node.commit_emitted, serve_from - 1)
         if not node.withdrawn and not has_backlog:
             return
         fit = [peer for peer in self.successors() if self._is_eligible(peer)]
+        # A withdrawn leader cannot serve at all, so any eligible voter is better. A leader with a
+        # backlog yields only to a voter that has applied what this server still lacks.
         if not node.withdrawn:
             fit = [peer for peer in fit if self._has_applied(peer, serve_from)]
         if fit and self.target is None:
@@ -171,6 +176,7 @@ class LeadershipTransfer:
         """Return whether a running peer has reported a backlog that would keep it from serving."""
         node = self._node
         progress = self._leader.progress_of(peer)
+        # An older release does not report `applied`, and is presumed to have no backlog.
         if progress is None or progress.applied is None or not self._leader.reaches(peer):
             return False
         limit_us = node.with_writes_us(node.timing.quorum_us, 4)
@@ -196,11 +202,15 @@ class LeadershipTransfer:
     def advance(self) -> None:
         """Tell the successor to take over once it has caught up completely."""
         node, target = self._node, self.target
+        # Commands that were accepted before the transfer must be appended first. Leaving the role
+        # would reject them.
         if target is None or self._leader.queued:
             return
         progress = self._leader.progress_of(target)
         if progress is None or progress.verified < node.log.last_index:
             return
+        # The request may be lost, so it is repeated once per heartbeat. Only the first request
+        # starts the timeout for the successor's campaign.
         if node.now - self._ordered_at >= node.timing.heartbeat_us:
             if not self.ordered:
                 self.ordered, self.until = True, node.now + self.timeout_us

@@ -218,6 +218,7 @@ class Log:
         del self._times_us[index - self.base.index :]
         del self._bytes[index - self.base.index :]
         self.voter_indexes = tuple([at for at in self.voter_indexes if at <= index])
+        # A dissolution that is not committed can be undone like any other entry.
         if self.dissolved is not None and self.dissolved.index > index:
             self.dissolved = None
         self.last = kept
@@ -229,6 +230,7 @@ class Log:
         """Evict the oldest applied bodies until the cache is within its size limit."""
         while self._body_bytes > self._cache_bytes and self._oldest_body <= applied:
             entry = self._bodies.get(self._oldest_body)
+            # Voter entries stay in memory, because `voters_at` cannot read from storage.
             if entry is not None and entry.kind != EntryKind.VOTERS:
                 del self._bodies[self._oldest_body]
                 self._body_bytes -= len(entry.payload)
@@ -251,6 +253,7 @@ class Log:
     def ballot_at(self, index: int) -> Ballot:
         base = self._base_record
         if base is not None and index == base.voters_index:
+            # This entry has been compacted, so only the base record still has its ballot.
             return base.voters_ballot
         position = self.position(index)
         return position.ballot if position is not None else NO_BALLOT

@@ -67,6 +67,7 @@ class Pacer:
         if node.now >= self._period_ends_at or not self._may_hold(entry):
             # This entry starts a new period, and goes to all followers.
             self.release()
+            # A period that was followed by a whole period of silence says nothing about the load.
             is_recent = node.now < self._period_ends_at + node.timing.append_hold_us
             self._was_busy = is_recent and (entry.index - self._first_index) >= _BUSY_ENTRIES
             self._period_ends_at = node.now + node.timing.append_hold_us

@@ -69,6 +69,7 @@ class Readiness:
             # leader is paused often.
             self._timeout_us = min(2 * self._timeout_us, 2 * timing.quorum_us)
             self._start_round()
+        # The leader counts itself only if its own disk works, since it must store the new set too.
         own_us = node.with_writes_us(3 * timing.heartbeat_us, 1)
         writes = node.durability.oldest_write_us(node.now) < own_us
         answered = [node.self_id] if writes else []

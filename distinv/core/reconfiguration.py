@@ -103,7 +103,9 @@ class Reconfiguration:
         server = request.server
         rejection = self._check_request(server, votes=request.votes)
         if rejection is None and not request.confirmed and self._would_leave_too_few(request):
+            # A new leader may not have discovered the learner that could replace the voter yet.
             rejection = TOO_FEW_VOTERS if self._settled else "not_yet"
+        # The removal will be requested again, so the server is a poor successor in the meantime.
         if rejection == "not_yet" and not request.votes:
             self._deferred.add(server)
         else:
@@ -117,6 +119,8 @@ class Reconfiguration:
         if request.confirmed:
             self._unconfirmed.discard(server)
         elif not self.is_leaving(server):
+            # Only a new request gets here. Repeating a confirmed removal without `--yes` must not
+            # undo its confirmation.
             self._unconfirmed.add(server)
         self._requested_votes[server] = request.votes
         until = node.now + node.timing.admin_timeout_us
@@ -143,6 +147,7 @@ class Reconfiguration:
             return "overloaded"
         known = server == node.self_id or leader.progress_of(server) is not None
         if not known:
+            # A new leader knows only the voters until the learners have joined it.
             return "unknown_server" if self._settled else "not_yet"
         if not votes and not self._others_than(server):
             # The "not_yet" below gives learners time to discover a new leader.
@@ -165,6 +170,8 @@ class Reconfiguration:
             return f"the cluster already has the maximum of {maximum} voters"
         others = self._others_than(server)
         other_voters = [member for member in others if member.votes]
+        # With 3 voters, a single learner makes 4 servers, which still have only 3 seats. A second
+        # learner makes 5, and both can be promoted.
         if odd_voters(len(others) + 1, maximum) > len(other_voters):
             return None  # The next voter set has a free seat.
         odd = (
@@ -183,6 +190,8 @@ class Reconfiguration:
         minimum = self._node.limits.voters_min
         if request.votes or request.server not in voting or len(voting) < minimum:
             return False
+        # The set keeps an odd size, so removing one of 3 voters leaves 1, unless a learner can take
+        # its seat.
         return odd_voters(len(self._others_than(request.server)), len(voting)) < minimum
 
     def _others_than(self, server: NodeId) -> list[Member]:
@@ -205,9 +214,12 @@ class Reconfiguration:
             return
         in_progress = leader.transfer.target
         leader.transfer.begin(target)
+        # `begin` does not change the target of a transfer in progress. A request that names the
+        # same target, or none, can share that transfer's result.
         if in_progress is not None and target not in (None, in_progress):
             node.emit(AdminResult(request_id, False, "not_yet"))
         elif not leader.transferring:
+            # `begin` has found no successor that can take over.
             node.emit(AdminResult(request_id, False, self._transfer_error(target)))
         elif len(self._transfers) >= node.limits.servers_max:
             node.emit(AdminResult(request_id, False, "overloaded"))
@@ -316,6 +328,8 @@ class Reconfiguration:
 
     def _may_append_voters(self) -> bool:
         """Return whether a voter entry may be appended. Only one may be uncommitted at a time."""
+        # A leader that serves has committed its no-op, which must precede any change. A further
+        # entry would delay a transfer, whose successor must catch up completely.
         if not self._leader.serving or self._leader.transferring or self.in_progress:
             return False
         return self._node.log.dissolved is None  # A dissolved cluster has nothing left to vote on.
@@ -376,6 +390,7 @@ class Reconfiguration:
         leader = self._leader
         own, *others = members
         with_leader = self._best([evolve(own, leaving=False), *others])
+        # A set in which every voter is leaving, such as this leader alone, would have no successor.
         has_staying_voter = any(not self.is_leaving(voter) for voter in with_leader)
         if with_leader != self._voting() and has_staying_voter:
             self._move_toward(with_leader)
@@ -438,6 +453,7 @@ class Reconfiguration:
             assert progress is not None, "the leader has no progress record for a voter"
             votes = peer in voting
             is_usable = leader.reaches(peer) and peer not in node.damaged
+            # A silent or damaged voter still has its seat, but such a learner is no replacement.
             if votes or is_usable:
                 members.append(self._describe(peer, progress, votes=votes))
         return members
@@ -450,6 +466,7 @@ class Reconfiguration:
         is_responsive = leader.reaches(peer)
         keeps_up = progress.verified >= self._commits[0].commit
         has_passed_probation = progress.streams_for_us(node.now) >= self._probation_us(peer)
+        # A voter that abstains keeps its vote until it is removed.
         stays_learner = not votes and self._abstains(peer)
         return Member(
             peer,
@@ -541,6 +558,8 @@ class Reconfiguration:
             if is_own_removal and not node.is_voter(node.self_id):
                 # No other server notifies the leader of its removal.
                 node.abstain(node.voters_index, stop=request.stop)
+                # The removal is confirmed only once a restart would keep it (see `abstention.py`),
+                # unless the server is about to stop.
                 is_decided = is_decided and node.abstains
             must_notify = is_decided and not is_voter and self._unaware_of_removal(request.server)
             if is_decided and not must_notify:
@@ -575,6 +594,7 @@ class Reconfiguration:
         index = node.log.voter_indexes[-1]
         knowing = [peer for peer in self._leader.peers if self._leader.commit_of(peer) >= index]
         known = node.commit >= index and is_quorum([self._voting()], [node.self_id, *knowing])
+        # A restart can erase a commit index. Only the second entry proves the commit from the log.
         return known and self._appended_twice
 
     def on_silent(self, peer: NodeId) -> None:

@@ -32,9 +32,12 @@ class Replacements:
         """Return whether a new server has replaced the peer, so that nobody need wait for it."""
         leader = self._leader
         progress = leader.progress_of(peer)
+        # A peer that responds is still running, even if a server with a copy of its disk names it
+        # as a former id.
         if progress is None or leader.reaches(peer):
             return False
         if peer in self._node.former_ids:
+            # The server that has started over is this leader.
             return True
         if any(peer in other.former_ids for _, other in leader.followers):
             return True
@@ -49,9 +52,12 @@ class Replacements:
         node = self._node
         name = self._leader.name_of(peer)
         namesakes = self._running_with_name(name)
+        # If several running servers have the name, or this leader has it, the name proves nothing.
         if len(namesakes) != 1 or name == node.server_name:
             return False
         (namesake,) = namesakes
+        # A server that has named a voter as its former id replaces that voter, and no second one. A
+        # server that was already there when the peer last responded is a different server.
         if namesake.has_named_voter or namesake.served_since <= progress.last_heard:
             return False
         silent_us = node.now - progress.last_heard

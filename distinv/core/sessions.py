@@ -150,6 +150,7 @@ class SessionTable:
         The id is `session` if that is given, and `stamp` otherwise. If an open session already has
         this nonce, return the id of that session instead.
         """
+        # A client repeats its request if it gets no response, so the log can contain it twice.
         known = self._nonces.get(nonce)
         if known is not None:
             state = self._sessions[known]
@@ -169,6 +170,7 @@ class SessionTable:
         state = self._sessions.get(session)
         if state is None:
             return Skip.EXPIRED
+        # A closed session keeps its results, but commands no longer postpone its expiry.
         if not state.closed:
             state.used, state.used_us = stamp, now_us
             if state is not self._newest:
@@ -176,6 +178,7 @@ class SessionTable:
             while state.first < lowest and state.results:
                 state.results_bytes -= len(state.results.pop(state.first))
                 state.first += 1
+        # This test comes before the next, so that a retry gets its result even in a closed session.
         if number <= state.last:
             return Skip.DUPLICATE
         if state.closed:

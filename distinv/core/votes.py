@@ -59,9 +59,14 @@ def on_prepare(node: Replica, source: NodeId, message: Prepare) -> None:
         return
     if ballot == node.promised:
         # A repeated `Prepare` gets an identical promise, unless its sender is already the leader.
+        # After a restart, the content of the promise is lost, and the server stays silent, because
+        # a repeated promise must be identical (invariant 2).
         if node.last_promise is not None and node.leader_ballot != ballot:
             node.hold_for_promise(Send(source, node.last_promise))
         return
+    # A server that hears its leader promises nothing, so that a badly connected candidate cannot
+    # depose a working leader. The exceptions are that leader's own new ballot, and the successor to
+    # which it is transferring leadership.
     sticky = (
         node.hears_leader()
         and source != node.leader
@@ -74,6 +79,7 @@ def on_prepare(node: Replica, source: NodeId, message: Prepare) -> None:
     node.raise_promise(ballot)
     node.postpone_backlog()
     grace_us = node.campaign_us
+    # The campaign counts as failed until it produces a leader, which resets the count.
     node.campaigns.failed += 1
     node.campaigns.quiet_until = node.now + grace_us
     node.become_follower(None, ballot, grace_us)
@@ -85,6 +91,8 @@ def on_prepare(node: Replica, source: NodeId, message: Prepare) -> None:
 
 def reject_leader(node: Replica, source: NodeId, ballot: Ballot) -> None:
     """Reject a leader whose ballot is below the promise."""
+    # Naming a leader makes the receiver step down. If the promised ballot has no live leader, the
+    # receiver should campaign for a higher ballot instead.
     heard = node.leader if node.leader_ballot == node.promised and node.hears_leader() else None
     node.send(source, BallotRejected(ballot, node.promised, heard or 0))
 
@@ -126,6 +134,8 @@ def proves_rollback(node: Replica, source: NodeId, heartbeat: Heartbeat) -> bool
     if index is None or ballot.node != source or ballot < node.promised:
         # Entries acknowledged to an earlier leader may have been truncated legitimately.
         return False
+    # This server had stored both the leader's ballot and the entries up to `index` when it
+    # acknowledged them, so a lower promise or a shorter log means that data was lost.
     return ballot > node.promised or index > node.log.last_index
 
 
