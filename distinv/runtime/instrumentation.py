@@ -68,8 +68,11 @@ class Measurements:
 
     def _on_answered(self, engine: Engine, request: Request, taken_us: int, result: bytes) -> None:
         decided = decode_outcome(result)
+        # An empty command only cancels its number, and a cancelled command was never executed.
         if isinstance(decided, Cancelled) or not request.command:
             return
+        # An outcome that was too large to store is `Trimmed`, and has a code only if it is a
+        # rejection.
         if isinstance(decided, TextRejection) or (
             not isinstance(decided, Accepted) and decided.code
         ):

@@ -102,12 +102,16 @@ def plan_repair(
     if proved is not None:
         return proved
     voters = _latest_voters(remains, store_end)
+    # Without a voter set of this cluster, nothing shows that another server has a copy.
     if voters is None or voters.cluster_name != settings.cluster_name:
         raise CorruptLog(f"{problem} {_NO_OTHER_COPY}")
+    # The voter set of a shared log is empty. A relay reads its lost entries from that log again.
     is_relay = not voters.voters
     if is_relay:
         return _contents(remains, store_end or remains.base)
     node = remains.node
+    # If the record with the server's id is lost, the membership file may still have the id. That
+    # file lists the ids in one cluster, oldest first.
     if node is None and affiliation.cluster_id == voters.cluster_id and affiliation.ids:
         node = affiliation.ids[-1]
     if _is_only_voter(node, voters, settings.server_name):
@@ -118,6 +122,7 @@ def plan_repair(
 def _proved_contents(remains: Remains, store_end: BaseRecord | None) -> Recovered | None:
     """Return the journal's contents if invariant 1 allows the server to keep its id."""
     end = remains.end
+    # If the end is unknown, the last writes may be lost, and a promise with them.
     if end is None or remains.node is None:
         return None
     if store_end is not None and store_end.position.index > end.index:
@@ -127,6 +132,8 @@ def _proved_contents(remains: Remains, store_end: BaseRecord | None) -> Recovere
     # The journal's own base comes first, because it keeps more entries for lagging servers.
     bases = [remains.base] if store_end is None else [remains.base, store_end]
     for base in bases:
+        # An unbroken chain up to the end proves the log. If entry 50 is destroyed and the store is
+        # at entry 80, the chain from the store's position still does.
         if remains.last_after(position_of(base)) == end:
             return _contents(remains, base)
     return None
@@ -178,6 +185,7 @@ def _durable_store_end(data_dir: Path, limits: Limits) -> BaseRecord | None:
         return None
     if voters is None:
         return None
+    # The new journal may start at this position, so a power failure must not take the store back.
     for path in (store, data_dir / f"{STORE_FILE}-wal"):
         if path.exists():
             sync_file(path)

@@ -157,6 +157,7 @@ class Rechecks:
     async def _settle(self, store: UncomparedStore) -> None:
         """Release a store or keep it for the operator, unless it is too early to tell."""
         host = self._host
+        # The comparison reads the engine's store, which is closed when the server starts over.
         if host.renewing or host.stopping:
             return
         is_contained = store.is_contained_in(host.engine)

@@ -236,6 +236,7 @@ class _LockingStandIn(MemoryStorage):
 
 async def _open_on(plan: Plan, storage: Storage) -> Resources:
     inline = bool(getattr(storage, "in_memory", False))
+    # A crash during archiving may have moved only some files, which the storage must not recover.
     if not inline and old_data.is_unfinished(plan.data_dir):
         await anyio.to_thread.run_sync(old_data.finish, plan.data_dir, _plugin_files(plan, storage))
         plan.observer_group.log("finished archiving the previous data")
@@ -255,6 +256,7 @@ async def _open_on(plan: Plan, storage: Storage) -> Resources:
         open_machine, recovered, snapshots, plan.data_dir
     )
     try:
+        # This record finishes the installation of a snapshot that a crash has interrupted.
         if begun is not None:
             storage.commit([begun])
         _check_kind_of_log(plan, recovered)
@@ -264,6 +266,7 @@ async def _open_on(plan: Plan, storage: Storage) -> Resources:
         log = plan.observer_group.log
         keyring = None if plan.key is None else open_keyring(plan.data_dir, plan.key, log)
         has_log = recovered.base is not None or len(recovered.entries) > 0
+        # A log also names the server's cluster, so a damaged file matters only without one.
         saved = _saved_affiliation(plan.data_dir, is_needed=not has_log)
         applied = _open_applied(plan.data_dir, machine, recovered)
     except BaseException:
@@ -307,6 +310,8 @@ def _open_applied(data_dir: Path, machine: StateMachine, recovered: Recovered) -
     mark, position = read_mark(data_dir), machine.position
     base = recovered.base.position.index if recovered.base else 0
     end = base + len(recovered.entries)
+    # A directory without an id starts as a new server, so a leftover mark proves no loss there. It
+    # may even come from another cluster, and is overwritten below.
     if mark is not None and mark.index > end and recovered.node is not None:
         raise CorruptLog(
             f"{data_dir}: the server has applied log entry {mark.index}, but the journal ends at "
@@ -341,6 +346,7 @@ async def archive_and_reopen(plan: Plan, resources: Resources, reason: ResetReas
         )
     opened.keyring = resources.keyring
     opened.affiliation = affiliation
+    # On disk, the archives record the dissolved clusters. In memory, the list must be carried over.
     if opened.inline:
         opened.remembered = (*before, reason) if isinstance(reason, Dissolved) else before
     return opened
@@ -354,12 +360,14 @@ def _archive(plan: Plan, storage: Storage, reason: ResetReason, affiliation: Aff
 
 def _plugin_files(plan: Plan, storage: Storage) -> list[Path]:
     """Return the files and folders of a storage plugin. Raises StorageError."""
+    # The built-in journal's files are among the server's own, which are archived anyway.
     if isinstance(storage, (Journal, _LockingStandIn)):
         return []
     names = getattr(storage, "file_names", None)
     if names is not None:
         return [plan.data_dir / name for name in names]
     try:
+        # A plugin that does not list its files may have created any that the server has not.
         paths = [plan.data_dir / own_files.JOURNAL, *own_files.foreign_paths(plan.data_dir)]
         return [path for path in paths if path.exists() and not _is_operators(plan, path)]
     except OSError as error:
@@ -385,6 +393,8 @@ def _check_directory(plan: Plan, recovered: Recovered) -> None:
 
 
 def _check_kind_of_log(plan: Plan, recovered: Recovered) -> None:
+    # Any voter set shows the kind of log, because it is empty only on a shared log. Before the
+    # first entry, the only one is the proposal that the server has accepted for a new cluster.
     voters = recovered.birth.accepted
     if recovered.base is not None:
         voters = recovered.base.voters

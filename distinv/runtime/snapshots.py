@@ -142,6 +142,7 @@ def replace_store(
     keeps its store for the operator and follows the majority. A store that cannot be read is kept
     and compared later, so that it does not hold up its own repair.
     """
+    # The server may have caught up from the log while the snapshot was being transferred.
     if not engine.wants(head):
         snapshots.discard()
         engine.maintenance.fetch.stop()
@@ -164,6 +165,7 @@ def replace_store(
     elif continuity is _Continuity.UNKNOWN:
         snapshots.keep_uncompared()
     elif engine.repair.damage:
+        # A damaged store is kept for the operator. One that is merely behind is overwritten.
         snapshots.set_aside()
     engine.installed(snapshots.install(head), head, now)
     return True
@@ -184,10 +186,12 @@ def _compare(engine: Engine, snapshots: Snapshots, head: SnapshotHead) -> _Conti
             return _Continuity.UNKNOWN
     else:
         try:
+            # The server has given up its store, but the file's last command may still be readable.
             own_last = snapshots.last_of_lost_store()
         except StorageError:
             return _Continuity.UNKNOWN
         if own_last is None:
+            # The file has no trusted command that the snapshot could lack.
             return _Continuity.CONTINUES
         seq = own_last.seq
     if snapshots.history_at(seq).ends_with(own_last):

@@ -93,6 +93,7 @@ class StorageThread:
         """
         if self._is_over:
             return False
+        # The thread may hold the lock for a health check. The write is then queued instead.
         if self.is_blocking and self._committing.acquire(blocking=False):
             try:
                 return self._commit(records)
@@ -119,10 +120,13 @@ class StorageThread:
             with self._committing:
                 if records and not self._commit(records):
                     return
+                # An empty commit is the health check, which `Storage.commit` also expects once
+                # before the storage is closed.
                 if ends or monotonic() >= next_check_at:
                     next_check_at = monotonic() + _POLL_INTERVAL_S
                     if not self._commit([]):
                         return
+                # The last id covers the whole batch, including writes that have no records.
                 if batch:
                     self._finished_id = batch[-1][0]
                     self._done(self._finished_id)
@@ -142,6 +146,7 @@ class StorageThread:
         if took_s > _STALL_S:
             distrust_s = min(_DISTRUST_FACTOR * took_s, _DISTRUST_MAX_S)
             self._inline_from = max(self._inline_from, began + took_s + distrust_s)
+        # A health check normally syncs nothing, and would make a slow disk look fast.
         if records:
             self._average_s += (took_s - self._average_s) / 8
         return True

@@ -22,11 +22,13 @@ def learn_voters(machine: StateMachine, recovered: Recovered, base: int) -> None
     """
     if machine.voters is not None:
         return
+    # Only the entries that the store has applied count. A later voter set may be uncommitted.
     for entry in reversed(recovered.entries[: machine.position.index - base]):
         if entry.kind == EntryKind.VOTERS:
             machine.learn_voters(entry.index, entry.ballot, decode_voters(entry.payload))
             return
     if recovered.base is not None:
+        # The entry with the voter set has been compacted, so the base has taken it over.
         at = recovered.base
         machine.learn_voters(at.voters_index, at.voters_ballot, at.voters)
 

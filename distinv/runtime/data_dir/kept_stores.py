@@ -130,6 +130,8 @@ def _released_stores(data_dir: Path) -> list[Path]:
 def release(folder: Path) -> None:
     """Allow one of the `uncompared_stores` to be deleted. Raises OSError."""
     data_dir = folder.parent
+    # A replaced store becomes one of the two damaged ones. The archive of a lost journal, or a
+    # folder with the operator's files, keeps its name and is only marked as released.
     if UNCOMPARED.fullmatch(folder.name) and not own_files.has_foreign_files(folder):
         damaged = _vacate_damaged(data_dir)
         if not damaged.exists():  # The operator's files can keep that name in use.

@@ -69,6 +69,7 @@ def open_keyring(data_dir: Path, given: bytes, log: Callable[[str], None]) -> Ke
             kept.keys = []
             break
         (kept.keys if match[1] is None else kept.dropped).append(bytes.fromhex(match[2]))
+    # `keep` ends every line with a newline, so a file without a final one has been cut.
     if not kept.keys or not text.endswith("\n"):
         raise StorageError(
             f"{kept.path} is damaged; delete it and start this server with the current cluster key"

@@ -38,6 +38,9 @@ class MembershipFiles:
         self.abstains_since: int | None = None
         """The saved value of `Abstention.since`."""
         self.copies = NO_COPIES
+        # An in-memory storage has no files, but may keep two of their values across restarts. A
+        # server on a shared log needs none of the three, because it has no vote, watches no copies,
+        # and finds the other servers in the log.
         if isinstance(resources.storage, KeepsStore):
             self.abstains_since = resources.storage.abstains_since.get(node)
             self.copies = resources.storage.copies

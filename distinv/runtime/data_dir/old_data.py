@@ -59,6 +59,8 @@ def _begin(data_dir: Path, reason: ResetReason) -> None:
     own_files.delete(folder)  # An earlier attempt may have had another reason.
     folder.mkdir(exist_ok=True)
     _write_marker(folder / SUCCESSOR, f"{reason.successor:016x}")
+    # A lost journal and a rolled-back disk both leave `outdated-<server id>/`. Only this file tells
+    # them apart.
     if isinstance(reason, Outdated) and reason.journal_problem:
         _write_marker(folder / JOURNAL_PROBLEM, reason.journal_problem)
     sync_directory(folder)

@@ -69,11 +69,13 @@ def reconcile(
     position = machine.position
     base = recovered.base.position.index if recovered.base is not None else 0
     if position.index < base:
+        # The entries in between have been compacted, so the store cannot catch up from the journal.
         raise StoreDamaged(
             f"{where}: the store is older than the journal. The store ends at log entry "
             f"{position.index}, but the journal begins after entry {base}"
         )
     if position.index == 0:
+        # The store is empty and the journal starts at entry 1, so the store is built from it.
         return recovered, None
     learn_voters(machine, recovered, base)
     if hash_at(recovered, position.index) == position.hash:
@@ -81,6 +83,8 @@ def reconcile(
     voters = machine.voters
     was_installed = installed is not None and installed.position == position
     if was_installed and voters is not None and recovered.node is not None:
+        # The server crashed after a snapshot had replaced the store, but before the journal
+        # recorded that. A journal without the server's id is not merely behind: it has been lost.
         begun = BaseRecord(position, machine.time_us, *voters)
         return evolve(recovered, base=begun, entries=()), begun
     end = base + len(recovered.entries)

@@ -58,13 +58,16 @@ class UncomparedStore:
         """Return whether the server's store has the last command, or None if it cannot tell yet."""
         if not self.is_read:
             return None
+        # A store without a trusted command has nothing that the cluster could lack.
         if self.last is None:
             return True
         machine = engine.machine
         assert isinstance(machine, StateMachine)
+        # A store that is damaged, disputed or missing is no evidence of the cluster's history.
         if engine.node.is_suspect or not engine.node.has_store:
             return None
-        # Log time never decreases, so a later time settles it even if nothing more is sold.
+        # A server with a lower seq may still be catching up. Log time never decreases, so a later
+        # time settles it even if nothing more is sold.
         if machine.seq < self.last.seq and machine.time_us <= self.last.time_us:
             return None
         try:

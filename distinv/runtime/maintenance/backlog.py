@@ -48,6 +48,7 @@ class UnappliedEntries:
         if not self.entries:
             return
         with reporting_crashes(), closing(StateMachine(str(copy), is_private=True)) as machine:
+            # The server may have flushed some of the entries before the copy was made.
             missing = [entry for entry in self.entries if entry.index > machine.position.index]
             if not follows(machine.position, missing):
                 raise StorageError("the store was replaced while it was being copied; try again")
@@ -71,6 +72,8 @@ def read_backlog(data_dir: Path, known: StoreState | None = None) -> UnappliedEn
         applied = mark.index
     wait_s = _FLUSH_WAIT_S if is_running else 0
     state = _wait_for_flush(data_dir / STORE_FILE, known, applied, wait_s)
+    # A running server's mark covers every command that it has answered. A stopped server's journal
+    # is read in any case, because a power failure can leave an earlier mark.
     if is_running and state.index >= applied:
         return UnappliedEntries()
 
@@ -159,6 +162,7 @@ def _count_marked(tail: Tail, state: StoreState, mark: AppliedMark | None) -> in
     if count > len(tail.entries):
         return None
     if tail.entries[count - 1].hash != mark.hash:
+        # The journal has an entry at that index, but not the one that the server applied.
         return None
     return count
 

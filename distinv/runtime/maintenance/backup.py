@@ -56,6 +56,8 @@ def back_up(data_dir: Path, path: Path) -> BackupInfo:
             )
         freshness = Freshness.of(data_dir)
         backlog = read_backlog(data_dir)
+        # A new server's store has no voters until its first flush. If the backlog cannot supply
+        # them either, there is nothing to back up yet.
         if not backlog.entries and read_with(store, read_state).voters is None:
             raise StorageError(f"{store} is still empty; try again in a moment")
         with staging(path) as copy:

@@ -124,6 +124,7 @@ def archive_store(
         check_file(copy, store, "no history was removed")
 
     state = _state_of(store)
+    # An `InventoryStore` holds no elections, so a ballot shows that the file comes from a cluster.
     if state.ballot != NO_BALLOT or state.archived_before is not None:
         raise ConfigError(
             f"{store} is a server's store, a backup or an archive, and must not be changed; to "
@@ -132,6 +133,7 @@ def archive_store(
     with InventoryStore(store, name=name) as opened:
         archived = run_now(_archive(backend_of(opened), save, before, path, _STORE_STEP_LINES))
         start = opened.machine.horizon.removed[0]
+        # The command only moves the horizon. The rows are removed in steps that fall due later.
         while (horizon := opened.machine.horizon).due_us != NEVER:
             report("removing the history", horizon.removed[0] - start, horizon.seq - start)
             sleep(_POLL_S)
@@ -186,6 +188,7 @@ def _resume(path: Path, before: int | datetime) -> Record:
     last = _last_before(path, before)
     if last is None or last.seq + 1 != state.archived_before:
         raise ConfigError(taken.format("holds another part of the history"))
+    # The earlier attempt may have crashed before its file was durable.
     sync_file(path)
     sync_directory(path.absolute().parent)
     return last
@@ -248,6 +251,7 @@ def read_ledger(path: Path, limit: int, **filters: Any) -> Page[LedgerEntry]:
     def read(database: Database) -> Page[LedgerEntry]:
         state = read_state(database)
         tables = Tables(database, LIMITS, state)
+        # An archive is a complete copy of the store, but shows only the history before its mark.
         seq = state.seq if state.archived_before is None else state.archived_before - 1
         facts = LedgerFacts(tables)
         entries: list[LedgerEntry] = []

@@ -140,6 +140,7 @@ def copy_for_cluster(
                 "dropped commands would be issued again"
             )
         check_until(read_with(store, read_state), until)
+    # A store with a write-ahead log may be open in another process.
     copy = copy_in_use if side_file(store, "-wal").exists() else copy_at_rest
     copy(store, target)
     report("writing to disk")
@@ -150,6 +151,7 @@ def copy_for_cluster(
     dropped = None
     if until is not None:
         dropped = rewind(target, until)
+        # The copy has just passed this check, so a new problem comes from the rewind.
         problem = read_with(target, first_problem)
         if problem is not None:
             raise StorageError(f"{store} cannot be restored to that point: {problem}")

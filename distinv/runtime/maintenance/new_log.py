@@ -101,6 +101,8 @@ async def _begin(log: SharedLog, header: records.Header, snapshot: Snapshot) -> 
         await upload.put_chunk()
     if not await upload.publish():
         raise LogUnavailable("the log service lost a chunk of the snapshot; try again")
+    # A log with records is in use, and must not get this header. Otherwise the first header wins,
+    # so only reading it back shows whose log this is.
     if not await log.last_index():
         await log.put(records.HEADER, records.encode(header))
     return await log.get(records.HEADER) == records.encode(header)

@@ -72,11 +72,14 @@ def _folder(data_dir: Path) -> Path:
 def _stage(data_dir: Path) -> _Stage:
     """Infer from the directories that exist how far an earlier recovery got."""
     folder = _folder(data_dir)
+    # The old directory appears with the first rename, and the folder is removed last. Both
+    # therefore exist only from the start of the swap to the end of the cleanup.
     if not _old_dir(data_dir).is_dir() or not folder.is_dir():
         return _Stage.NONE
     if (folder / _WHOLE).is_dir():
         return _Stage.EXCHANGING
     if data_dir.is_dir() and not any(folder.iterdir()):
+        # The second rename has moved the new directory out of the folder.
         return _Stage.EXCHANGED
     return _Stage.NONE
 
@@ -196,6 +199,7 @@ def inspect(data_dir: Path) -> BackupInfo:
     """
     with reporting_os_errors(data_dir):
         data_dir = resolved(data_dir)
+        # Between the two renames, the recovered data is still in the folder.
         if _stage(data_dir) is _Stage.EXCHANGING:
             return summarize(_folder(data_dir) / _WHOLE / STORE_FILE)
         check_not_outvoted(data_dir / STORE_FILE)
@@ -242,6 +246,7 @@ def _tail_after(data_dir: Path, position: Position) -> Tail:
         )
     last_index = position.index + len(tail.entries)
     applied = applied_index(data_dir)
+    # A journal can lose its last write without a trace. Only the `applied` file then shows it.
     if last_index < applied:
         raise CorruptLog(
             f"{data_dir}: the server has applied log entry {applied}, but the journal ends at "

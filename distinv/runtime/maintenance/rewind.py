@@ -98,6 +98,8 @@ def check_until(state: StoreState, until: int | datetime) -> None:
             f"some history before seq {horizon.seq} was lost to damage, so the state at "
             f"{_name(until)} cannot be computed; use an earlier backup"
         )
+    # A horizon at seq 0 means that nothing is archived. `_last_kept` then rejects a time that is
+    # too early.
     if horizon.seq and is_archived:
         raise ConfigError(
             f"the history up to seq {horizon.seq} has been archived, and {_name(until)} is part "
@@ -164,6 +166,7 @@ def _rewound_state(database: Database, old: StoreState, last_kept: _HistoryRow) 
     new_entry = make_entry(
         old.position, old.ballot, last_kept.time_us, EntryKind.COMMANDS, _encode(used)
     )
+    # The next two seqs mark the extent of an index, and must not point into the dropped history.
     indexed_after = old.indexed_after
     if indexed_after is not None:
         indexed_after = min(indexed_after, seq)

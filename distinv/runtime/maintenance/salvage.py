@@ -114,6 +114,7 @@ def salvage(source: Path, target: Path) -> Salvaged:
         if source.is_dir():
             stack.enter_context(locked_for_reading(source))
         elif os.access(f"{store}.lock", os.W_OK):
+            # A backup has no lock file and must not get one. A read-only file cannot be locked.
             stack.enter_context(closing(FileLock(str(store))))
         made = stack.enter_context(staging(target))
         try:
@@ -312,6 +313,7 @@ def _may_differ(applied: Applied, rebuild: Rebuild, has_exact_state: bool) -> bo
     if applied.result:
         rejection_code = getattr(decode_recorded(applied.result), "code", "")
     is_command = applied.number != 0  # The others open or close a session.
+    # If stock or keys are in doubt, even a command that succeeds now may have been rejected then.
     if is_command and not has_exact_state:
         return True
     if applied.kind in ("expired", "gap") and "sessions" in rebuild.incomplete:

@@ -50,6 +50,8 @@ def back_up_after(
 
 
 def _rejection(backup: BackupInfo, last: Path | None, path: Path) -> str:
+    # An accepted backup lets the older ones be deleted, so even a note counts. It may say that the
+    # source is a stopped server whose cluster kept running.
     if backup.warning or backup.note:
         return "it has a warning. Remove the cause, and take another backup"
     if last is None:

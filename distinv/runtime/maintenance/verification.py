@@ -128,6 +128,7 @@ def _with_journal(found: Verified, data_dir: Path) -> Verified:
             remains = read_remains(_CachedFiles(), directory)
             is_harmless = remains.is_intact
             last_index = 0 if remains.end is None else remains.end.index
+        # A journal that has lost its last write without a trace passes the scan.
         if last_index < applied:
             is_harmless = False
             if not problem:
@@ -220,6 +221,7 @@ async def compare_with_log(store: Path, log: str | LogFactory) -> str:
     last = state.position
     voters = state.voters
     voters_index = state.voters_index
+    # A server's store has a journal next to it, whereas a backup has none.
     if store.name == STORE_FILE:
         for entry in read_tail(store.with_name("journal"), last).entries:
             last = entry.position
@@ -236,6 +238,8 @@ async def compare_with_log(store: Path, log: str | LogFactory) -> str:
             return f"{chosen.label} is not the log of this store; check the URL"
         if not number:
             return ""  # The store has not received any record yet.
+        # `read_range` would wait for a record that the log does not have. It skips trimmed records,
+        # and so returns a later one if this record is gone.
         if await opened.last_index() >= number:
             record = (await read_range(opened, number, number))[0]
             if record.number > number:
