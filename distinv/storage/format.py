@@ -158,6 +158,8 @@ def check_file_head(data: bytes, segment: int) -> int:
     if len(data) >= _FILE_HEAD.size:
         magic, version, checksum = _FILE_HEAD.unpack_from(data)
         is_valid = crc32(magic + version.to_bytes(4, "big")) == checksum
+        # Only a valid checksum tells a later format from a flipped bit in the version. If the
+        # version is known, the rest of the head must be wrong.
         if magic == _MAGIC and is_valid and version not in _VERSIONS_READ:
             raise UnknownVersionError(version)
     raise DamagedError(
@@ -317,6 +319,8 @@ def read_write(data: bytes, sector: int, head: SectorHead) -> StoredWrite | None
     if sector + count > len(data) // SECTOR_BYTES:
         raise DamagedError(sector, "a write extends beyond the end of its segment")
     complete = True
+    # The loop continues after a missing sector, because a bad checksum in a later one makes the
+    # write corrupt and not merely torn.
     for part in range(1, count):
         found = read_sector_head(data, sector + part)
         complete = found == (part, head.number, head.previous) and complete

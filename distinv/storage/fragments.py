@@ -57,6 +57,7 @@ def read_fragments(path: Path, number: int) -> list[Fragment]:
     whole_sectors = len(content) // SECTOR_BYTES
     data = content[: whole_sectors * SECTOR_BYTES]
     fragments = list(_split(path, data))
+    # Sectors that form no complete write may do so once their flipped bits are corrected.
     if any(fragment.number is None for fragment in fragments):
         data = _corrected(data)
         fragments = list(_split(path, data))
@@ -64,6 +65,7 @@ def read_fragments(path: Path, number: int) -> list[Fragment]:
         check_file_head(content, number)
     except DamagedError:
         # The head holds no records, but the same damage may have removed whole writes.
+        # A file that still ends in unused sectors has lost no write to a cut.
         may_be_cut = whole_sectors < 2 or _is_written(data, whole_sectors - 1)
         is_zeroed = next_written(data, 0) is None
         if may_be_cut or is_zeroed:
@@ -106,10 +108,14 @@ def _remains(path: Path, data: bytes, sectors: range) -> Fragment:
                 heads.append(head)
     first = sectors.start
     nearby = range(first - NEARBY_SECTORS, first)
+    # Writes leave no gaps, so garbage after a long run of blank sectors was never a write. Near the
+    # start of the segment, it may have been the first one.
     if not heads and nearby.start > 0 and not any(_is_written(data, each) for each in nearby):
         return Fragment(path, first)  # The damage is in unused space.
     previous = heads[-1].previous if heads else None
     if len(heads) == len(sectors):
+        # Every sector has a valid checksum, so this looks like a torn write. If it was once
+        # complete, a later write shows that by naming it as `previous`.
         return Fragment(path, first, previous=previous)
     entries = tuple(_surviving_entries(data, sectors))
     return Fragment(path, first, entries, previous=previous, is_damaged=True)

@@ -136,6 +136,7 @@ class _Plan:
 
     def rebase(self, record: BaseRecord) -> None:
         position, present = record.position, position_of(self.base)
+        # `BaseRecord` allows an exact repeat, which has no effect.
         if record == self.base:
             return
         if position.index <= present.index:
@@ -148,6 +149,8 @@ class _Plan:
             # The scan started after this base. Unless the base came from a compaction, the scan
             # fails later.
             return
+        # A base within the log is a compaction, which keeps the later entries. Any other base comes
+        # from a snapshot, which replaces the whole log.
         if self.holds(position):
             del self.added[: max(0, position.index - self.kept)]
             self.kept = max(self.kept, position.index)
@@ -291,10 +294,12 @@ class JournalState:
     def _rebase(self, record: BaseRecord) -> None:
         self.base = record
         forgotten = record.position.index - self.origin.index
+        # No entry remains after a snapshot, or after a compaction of the whole log.
         if self.last == record.position:
             self.locations = DiskLocations()
         elif forgotten > 0:
             self.locations.drop(forgotten)
+        # The number is negative in a scan that started after this base, whose origin must stay.
         if forgotten >= 0:
             self.origin = record.position
         self._forget_starts()
@@ -302,8 +307,12 @@ class JournalState:
     def _forget_starts(self) -> None:
         """Remove the items of `starts` that are outdated after a truncation or compaction."""
         starts, end, base = self.starts, self.last.index, position_of(self.base).index
+        # A truncation has removed the entry that this segment's opening continues from, so recovery
+        # cannot start there any more.
         while starts[-1][1] > end:
             starts.pop()
+        # If the second segment starts after entry 100 and the base is at 100 or later, the first
+        # holds only compacted entries. Without a base, every segment is kept.
         while base and len(starts) > 1 and starts[1][1] <= base:
             del starts[0]
 

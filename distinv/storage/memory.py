@@ -176,6 +176,7 @@ class MemoryStorage:
         rest = max_bytes
         for entry in self._durable.part(first, last):
             rest -= len(entry.payload)
+            # The first entry is returned even if it exceeds `max_bytes`.
             if found and rest < 0:
                 break
             found.append(entry)

@@ -84,6 +84,7 @@ class Remains:
         """Return the entries that continue the log from `start` without a gap."""
         found: list[Entry] = []
         previous = start
+        # Beyond the end, `entries` may still have some that were truncated.
         while previous != self.end:
             entry = self.entries.get(previous.index + 1)
             if entry is None or not follows(previous, (entry,)):
@@ -130,6 +131,7 @@ def read_remains(files: Files, directory: Path) -> Remains:
         numbers = segment_numbers(files, directory)
         for number in numbers:
             if number > numbers[0] and number - 1 not in numbers:
+                # A whole segment is missing. Only a later write can show whether it had any writes.
                 reader.may_lack_last_write = True
             path = segment_path(directory, number)
             reader.read_segment(read_sectors(files, path, number))
@@ -137,6 +139,7 @@ def read_remains(files: Files, directory: Path) -> Remains:
         raise disk_failure(path, error) from error
     except UnknownVersionError as error:
         raise unknown_format(path, error.version) from error
+    # Segment 1 is deleted only after a later one has a write, so some write must remain.
     has_lost_all_writes = bool(numbers) and numbers[0] > 1 and not reader.last_number
     if reader.may_lack_last_write or has_lost_all_writes:
         reader.remains.note_gap()
@@ -183,6 +186,8 @@ class _Reader:
             self.may_lack_last_write = True
             self.remains.has_damaged_writes = True
             return None
+        # After a compaction, the first remaining write names one that has been deleted. That is no
+        # gap, because its opening repeats the state.
         is_oldest_segment = not self.last_number and isinstance(records[0].record, OpeningRecord)
         if head.previous != self.last_number and not is_oldest_segment:
             self.remains.note_gap()
@@ -198,6 +203,7 @@ class _Reader:
         number, previous = write.head.number, write.head.previous
         if number <= self.last_number:
             raise DamagedError(0, "the write is in the wrong place")
+        # The hash covers that of the previous write, so it cannot be checked right after a gap.
         if previous == self.last_number:
             expected = hash_of_write(self.last_hash, number, previous, write.body)
             if write.hash != expected:

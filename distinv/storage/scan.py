@@ -136,6 +136,7 @@ class _Scanner:
         compacted.
         """
         state, found = self.found.state, self.found
+        # Segment 1 is deleted only after a later one has a write, so some write must remain.
         if self.oldest > 1 and not found.last_number:
             what = "all of its records"
         elif not state.is_anchored:
@@ -149,6 +150,8 @@ class _Scanner:
         sector = next_written(data, 1)
         found = self.found
         if sector is None:
+            # The segment is preallocated and still empty. It can be used only if it has the current
+            # format, and it becomes the place to write only if no earlier segment is.
             if version == FORMAT_VERSION:
                 found.unused = self.segment
                 found.segment = found.segment or self.segment
@@ -158,6 +161,7 @@ class _Scanner:
             found.sector = sector + self.read_at(data, sector)
             sector = next_written(data, found.sector)
         found.written[self.segment] = Written.of(data[: found.sector * SECTOR_BYTES])
+        # A segment in an older format counts as full, so that the next commit starts a new one.
         if version != FORMAT_VERSION:
             found.sector = len(data) // SECTOR_BYTES
 
@@ -183,6 +187,8 @@ class _Scanner:
                 f"write {head.previous} is incomplete or missing, but write {head.number} "
                 "depends on it",
             )
+        # Write numbers only increase. A number may repeat only in the further sectors of a torn
+        # write, which are read one at a time.
         known = found.torn == TornWrite(self.segment, sector - head.part, head.number)
         if head.number <= found.highest_number and not known:
             raise DamagedError(sector, f"this sector of write {head.number} is in the wrong place")
@@ -226,6 +232,8 @@ class _Scanner:
         is_first = not found.last_number
         if is_first:  # Trust it for now; `check_beginning` checks for missing entries later.
             found.state = JournalState.opened(record, first.promised)
+        # A segment has one opening, which must repeat the state that the earlier segments have led
+        # to. The first one that is read has no previous write to compare its hash with.
         fits = (
             not found.is_opened
             and first.promised == found.state.promised

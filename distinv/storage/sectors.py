@@ -79,6 +79,8 @@ def read_sectors(files: Files, path: Path, number: int) -> Sectors:
                 has_corrections = True
             last_written = sector
         elif sector <= last_written + NEARBY_SECTORS and not is_nearly_blank(found):
+            # This sector may have been written. Damage far beyond the last write, or a few stray
+            # bits in a blank sector, cannot have cost a record.
             lost.append(sector)
             last_written = sector
         sector = next_written(data, sector + 1)

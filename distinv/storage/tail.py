@@ -45,6 +45,7 @@ def read_tail(directory: Path, after: Position) -> Tail:
         log.add(fragment)
     problem = failure or log.doubt
     if problem is None and log.end > log.last.index:
+        # A record shows that the log continued, but the hash chain does not lead that far.
         problem = CorruptLog(f"{directory} lacks entry {log.last.index + 1}")
     return Tail(tuple(log.entries), log.node, problem, log.cluster_name, log.end, log.differs)
 
@@ -81,6 +82,7 @@ def _reaches_back_to(after: Position, segment: list[Fragment]) -> bool:
     """Return whether earlier segments hold no entry that follows `after`."""
     if not segment or not segment[0].records:
         return False
+    # The opening says where the log ended before this segment. If it is lost, reading continues.
     first = segment[0].records[0]
     return isinstance(first, OpeningRecord) and first.before.index <= after.index
 
@@ -105,6 +107,8 @@ class _Log:
         return self.entries[-1].position if self.entries else self.after
 
     def add(self, fragment: Fragment) -> None:
+        # Each write names the complete write before it. If write 9 names 8, but the last one that
+        # could be read is 7, then 8 was complete and has been lost.
         if fragment.previous is not None and self._last_write is not None:
             if fragment.previous != self._last_write:
                 self._suspect(fragment, "an earlier write is incomplete or missing")
@@ -155,6 +159,8 @@ class _Log:
         self._truncate(position.index)
         if position.index == self.after.index:
             self.differs = position != self.after
+        # Earlier damage no longer matters if the log had nothing beyond `after`, or if it ended at
+        # the last of `entries`, whose hash covers all the others.
         if position.index <= self.after.index or position == self.last:
             self.doubt = None
         elif position.index == self.last.index:
@@ -162,10 +168,13 @@ class _Log:
 
     def _is_snapshot(self, base: Position) -> bool:
         """Return whether a new base replaces the whole log, instead of compacting it."""
+        # A compaction's base is always an entry of the log. A base is therefore a snapshot if it
+        # lies beyond the end, or if the log has another entry at its index.
         if base.index > self.end:
             return True
         if base.index == self.after.index:
             return self.differs and base == self.after
         if self.after.index < base.index <= self.last.index:
             return self.entries[base.index - self.after.index - 1].position != base
+        # The entry at this index is not known, so the base is taken for a compaction.
         return False
