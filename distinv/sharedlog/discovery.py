@@ -52,6 +52,7 @@ class LogDiscovery:
         try:
             with anyio.fail_after(_TIMEOUT_S):
                 last = await log.last_index()
+                # On an empty log, `read_range` would wait for the first record.
                 records = await read_range(log, max(1, last - _RECORDS), last) if last else ()
         except (LogUnavailable, TimeoutError) as problem:
             LOGGER.warning("cannot look for servers in %s: %s", self._log.label, problem)

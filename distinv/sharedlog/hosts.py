@@ -51,6 +51,7 @@ class Hosts(Generic[Host]):
         except (OSError, UnicodeError) as error:
             raise LogUnavailable(f"{host}: {error}") from None
         addresses = self._addresses.setdefault(host, Hosts([]))
+        # The known addresses keep their order, so that one that has failed stays last.
         known = [each for each in addresses._hosts if each in found]
         addresses._hosts = [each for each in found if each not in known] + known
         return await addresses.connect(connect)

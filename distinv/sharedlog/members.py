@@ -46,6 +46,7 @@ class Members:
         members[sender.node] = RelayMember(
             sender, envelope.read_index, time_us, envelope.latest_us - now
         )
+        # A peer that was silent has been reported as unreachable, so its return is a change too.
         return before is None or before.sender != sender or not self.is_alive(before, time_us)
 
     def is_alive(self, member: RelayMember, time_us: int) -> bool:

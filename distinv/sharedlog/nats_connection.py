@@ -140,6 +140,7 @@ class Connection:
                 await self.subscribe(f"{self._inbox}.*", self._on_reply)
                 with suppress(DriverError, OSError):
                     await self._client.flush()  # The second INFO arrives before the reply.
+            # A call of `close` cancels the login scope, which ends without an exception.
             if self.closing:
                 raise self.error()
             if self.max_payload < _PAYLOAD_BYTES_MIN:
@@ -250,6 +251,7 @@ class Connection:
         size = len(body) + (HEADER_BYTES if headers else 0)
         if size > self.max_payload:
             raise PayloadRejected(f"NATS at {self.host}: the message exceeds max_payload")
+        # A smaller request fits every limit that `open` accepts, so it is never the oversized one.
         if size > _PAYLOAD_BYTES_MIN:
             self._last_large = reply
         future = self._waiting[reply] = loop.create_future()
@@ -262,12 +264,14 @@ class Connection:
         finally:
             timer.cancel()
             del self._waiting[reply]
+        # `close` ends every waiting request with None.
         if message is None:
             # The server discarded the oversized message and everything after it. The last large
             # request is either that message or a later one.
             if self._client.exceeded_max_payload and reply == self._last_large:
                 raise PayloadRejected(f"NATS at {self.host}: the message exceeds max_payload")
             raise self.error()
+        # NATS itself replies with an empty message if nothing is subscribed to the subject.
         if not message.data:
             raise JetStreamError(NO_RESPONDERS, "the stream has no leader or does not exist")
         try:

@@ -104,6 +104,7 @@ class NatsReader:
                 await self._changed.wait()
             finally:
                 timer.cancel()
+            # Without a message, either the timer has expired or the connection is already closing.
             if not self._queue:
                 self._connection.close(f"no records or heartbeats from the stream {self._stream}")
         if self._connection.closing:
@@ -135,6 +136,7 @@ class NatsReader:
         if headers.get("Status") != "100":  # The call below raises if the consumer is gone.
             await self._connection.api(f"CONSUMER.INFO.{self._stream}.{self._name}")
             return
+        # Any client can forge heartbeats, so they cause at most two checks per interval.
         if time.monotonic() < self._check_at:
             return
         self._check_at = time.monotonic() + _HEARTBEAT_NS / 2e9

@@ -27,7 +27,9 @@ def stream_warnings(config: dict[str, Any], *, blobs: bool) -> Iterator[str]:
         yield f"{stream} acknowledges messages before writing them; use the default persist_mode"
     if config["retention"] != "limits":
         yield f"{stream} discards messages once they are read; use the retention policy 'limits'"
+    # The blob stream keeps one message per subject on purpose, because blobs are written once.
     limits = ["max_age"] if blobs else ["max_age", "max_msgs_per_subject"]
+    # With the policy "new", a full stream rejects new messages and loses no old ones.
     if config["discard"] != "new":
         limits += ["max_msgs", "max_bytes"]
     for limit in limits:

@@ -249,6 +249,7 @@ class PostgresqlLog:
         keep = False
         try:
             yield connection
+            # An exception or a cancellation skips this line, as the connection is then unusable.
             keep = not self._closed and len(self._idle) < _IDLE_CONNECTIONS_MAX
         except (ConfigError, LogUnavailable) as error:
             raise self._failed(connection, error) from None
@@ -274,6 +275,8 @@ class PostgresqlLog:
                 connection.close()
                 raise
         except ConfigError as error:
+            # A ConfigError stops the server. That is right for a later schema, which no retry can
+            # cure.
             if self._has_connected and not isinstance(error, LaterSchema):
                 raise LogUnavailable(str(error)) from None  # These settings worked before.
             raise
@@ -319,13 +322,17 @@ class _Reader:
                 quoted = self._channel.decode().replace('"', '""')
                 await connection.script(f'LISTEN "{quoted}"')
         elif self._confirmed < self._next:
+            # Every confirmed record has been delivered. Otherwise there is no need to wait.
             await self._wait_for_announcement()
         own = self._appended()
+        # This server's own record need not be fetched, once its notification has shown that this
+        # connection's database has it too.
         if own and own.record.number == self._next and own.notification in connection.notifications:
             self._next += 1
             return [own.record]
         if records := await self._from_table():
             return records
+        # No record is confirmed. The log may be idle, or a writer may have failed to confirm one.
         connection.notifications.clear()
         await self._poll()
         return []
@@ -334,6 +341,7 @@ class _Reader:
         """Wait until a new record is announced or the notification queue is full."""
         notifications = self._connection.notifications
         with anyio.move_on_after(_IDLE_S):
+            # A full queue drops its oldest notifications, so it may have lost an announcement.
             while len(notifications) != notifications.maxlen:
                 while notifications and _announced_index(notifications[0]) < self._next:
                     notifications.popleft()
@@ -347,8 +355,11 @@ class _Reader:
         if channel != self._channel:
             raise LogUnavailable("the log in PostgreSQL was removed and created again")
         if own and int.from_bytes(last) < own.record.number:
+            # This host lacks a record that this server has appended over another connection.
             raise LogUnavailable(f"{connection.host} is no longer the primary")
         if int.from_bytes(last) >= self._next:
+            # A record is visible, but may not be replicated. A write of the reader's own confirms
+            # it.
             if not connection.read_only:
                 [last] = _existing(await connection.query(_CONFIRM, self._id))
             self._confirmed = int.from_bytes(last)

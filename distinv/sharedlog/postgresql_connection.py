@@ -280,6 +280,8 @@ class Connector:
         connection.notifications.clear()
 
     async def _connect_to_host(self, host: Host) -> Connection:
+        # No lookup is needed if the address is given, or for a Unix socket. Its name is empty, a
+        # path, or an abstract name that starts with "@".
         if host.address or not host.name or host.name.startswith(("/", "@")):
             return await self._log_in(host, host.address)
         # libpq's own lookup would block the event loop.
@@ -340,10 +342,12 @@ def _hosts_of(options: dict[str, str]) -> list[Host]:
     found = {option.keyword: option.val or b"" for option in probe.info}
     problem = _line(probe.error_message)
     probe.finish()
+    # Any other message means that libpq has stopped earlier, at a real error.
     if "do-not-connect" not in problem:
         raise ConfigError(f"invalid PostgreSQL connection settings: {problem}")
     lists = [found[key].decode().split(",") for key in (b"host", b"hostaddr", b"port")]
     count = max(map(len, lists))
+    # The lists are repeated, so that a single port applies to all hosts.
     hosts = [Host(*each) for each in zip(*(items * count for items in lists))][:count]
     if not all(re.fullmatch(r"[0-9]{0,5}", h.port) and 0 < int(h.port or 1) < 2**16 for h in hosts):
         raise ConfigError(_BAD_URL)

@@ -143,8 +143,10 @@ def decode_envelope_untrusted(payload: bytes) -> Envelope | None:
 def _body(data: bytes) -> bytes:
     if data.startswith(_PREFIX):
         return data[len(_PREFIX) :]
+    # After the same magic bytes, the comparison is decided by the format version.
     if data.startswith(_MAGIC) and data > _PREFIX:
         raise UpgradeNeeded("the shared log contains data in a newer format; upgrade this server")
+    # An empty body cannot be decoded, so the caller treats the value as malformed.
     return b""
 
 
@@ -157,7 +159,10 @@ def entry_of(
     """
     batch = b""
     if envelope is not None:
+        # The service's clock is trusted only within the sender's bounds, and log time never
+        # decreases.
         time_us = max(time_us, envelope.earliest_us, min(record.time_us, envelope.latest_us))
+        # A batch from a term that has ended has no effect (rule 2 in `relay.py`).
         if envelope.term == term:
             batch = envelope.batch
             term += envelope.ends_term

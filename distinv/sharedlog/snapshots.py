@@ -51,6 +51,8 @@ class SnapshotUpload:
         try:
             await self._log.put(name, data)
         except ValueTooLarge as error:
+            # Unless the limit gives a smaller chunk that is not empty, the upload would not
+            # advance.
             if not 0 < error.bytes_max < len(data):
                 raise
             self._size = error.bytes_max

@@ -143,6 +143,8 @@ class LogWorker:
     async def _connect(self) -> events.Connected:
         log = self._log
         data = await log.get(records.HEADER)
+        # Only a server without a cluster may create the log. For any other, a missing header means
+        # that the log is lost. Another new server may win, so the header is read back.
         if data is None and (proposed := self._relay.new_header()) is not None:
             await log.put(records.HEADER, records.encode(proposed))
             data = await log.get(records.HEADER)
@@ -170,11 +172,14 @@ class LogWorker:
         if head is None or head.position.index <= self._relay.commit:
             wanted = self._relay.last_record + 1
             return f"record {wanted} is missing, and no snapshot covers it. {advice}"
+        # Terms never decrease, so a later snapshot with an earlier term has another history.
         if head.position.ballot.term < self._relay.log.last.ballot.term:
             self._host.on_log_event(events.SnapshotDiffers())
             return "the snapshot in the log is older than the latest revocation or settings change"
         if head.size_bytes > self._limits.snapshot_bytes_max:
             return "the snapshot in the log is larger than Limits.snapshot_bytes_max"
+        # A repair receives its snapshot in the same place. The previous snapshot's head must also
+        # stay there until the journal has recorded its installation.
         while self._relay.is_repairing or not self._relay.may_fetch_snapshot:
             await self._host.sleep(self._timing.tick_us)
         try:
@@ -191,6 +196,8 @@ class LogWorker:
     async def _download(self, head: SnapshotHead) -> bool:
         """Store a snapshot's chunks, and return whether the log has all of them."""
         begun, offset = self._sink.resume() or (None, 0)
+        # A download resumes only for the same snapshot, and only where a chunk starts. A crash may
+        # have left a part of a chunk.
         if begun != head or not await self._log.get(snapshots.chunk_name(head, offset)):
             self._sink.begin(head)
             offset = 0
