@@ -91,6 +91,7 @@ class SearchAffected:
             return
         rows = table.bulk_scan((after,))
         while batch := list(islice(rows, _READ_AT_ONCE)):
+            # The scan includes `after` itself, which the previous search has handled.
             yield {row[0]: row for row in batch if row[0] != after}
 
     def _is_affected(self, tables: Tables, sku: str) -> bool:
@@ -105,17 +106,21 @@ class SearchAffected:
         doubtful = []
         needed = {}  # The units with which an item keeps its signals.
         for sku, reorder_point, signals in thresholds:
+            # With `_closed`, `_gains` is empty, and -1 stands for the assumed loss.
             gain = self._gains.get(sku, -1)
             if sku in self._touched:
                 doubtful.append(sku)
             elif keeps_signals(signals, gain):
                 continue
             elif not signals:
+                # The item has lost stock. With a reorder point of 5, finding 6 units proves that it
+                # is still not low.
                 needed[sku] = reorder_point + 1
             elif signals == LOW and gain < 0:
                 needed[sku] = 1  # The item stays low, but may have run out.
             else:
                 doubtful.append(sku)
+        # Look for the needed units in the cache, and then at the largest locations.
         cached = tables.cached_sellable
         needed = {sku: units for sku, units in needed.items() if cached(sku) < units}
         for location in self._largest:

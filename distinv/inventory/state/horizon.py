@@ -49,7 +49,8 @@ class Horizon(msgspec.Struct, frozen=True, array_like=True):
         """Return whether a reservation or stocktake was finished at or before the horizon."""
         if isinstance(row, CountRow):
             return row.state != CountState.OPEN and row.version <= self.seq
-        # An expiry has the version of the command that it follows.
+        # An expiry has the version of the command that it follows. With the horizon at seq 40, a
+        # release at seq 40 is archived, but an expiry after that command is not.
         finished_at = row.version, row.state == State.EXPIRED
         return row.state >= State.FULFILLED and finished_at <= (self.seq, False)
 

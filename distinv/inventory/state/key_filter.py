@@ -80,6 +80,7 @@ class KeyFilter:
         Every key that was added to the filter must already have been written to the table.
         """
         if self._next is None:
+            # No filter is being loaded. Begin a new one only if the current one is full.
             if self._bits is not None and self._bits.room <= 0:
                 self._begin(count)
             return

@@ -47,6 +47,7 @@ class KeyTable:
         self.expired_us = state.keys_expired_us
         self.limit = limits.keys_max
         """The effective maximum of `count`, or `NO_KEY_LIMIT`."""
+        # Before protocol 3, there is no index. Every key then needs a row, so a limit applies.
         if self._index is None and self.limit == NO_KEY_LIMIT:
             self.limit = KEYS_MAX_BEFORE_PROTOCOL_3
         self.count = state.keys
@@ -87,16 +88,22 @@ class KeyTable:
         """Return the row of a key, or None if it is unknown or has expired by `now_us`."""
         self._due = None
         index = self._index
+        # `screen` has already proved that the index lacks the keys in `index.new`.
         if index is not None and key not in index.new and (row := self._from_ledger(key, now_us)):
             return row
+        # The table `keys` may have a key that the index lacks, such as one from before protocol 3.
         row = self.new.get(key)
         if row is None and self.count and not self._filter.excludes(key):
             self._tables.begin_reads()
             fields = self._database.keys.get(key)
             row = None if fields is None else KeyRow(*fields)
+        # If a command's ledger row was lost to damage, only the hash of its key may remain. A retry
+        # must still find it, or the command would be booked twice.
         if row is None and self.count and self._database.state.salvage.gaps:
             fields = self._database.keys.get(lost_key(key_hash(key)))
             row = None if fields is None else KeyRow(*fields)
+        # Rows are removed gradually, so a row can outlive its key. The key of an archived command
+        # has expired too.
         if row is not None and (
             self._is_due(row.time_us, now_us) or row.seq <= self._tables.ledger.horizon.seq
         ):
@@ -114,6 +121,7 @@ class KeyTable:
                 )
             if record.time_us <= self.expired_us or self._is_due(record.time_us, now_us):
                 break  # The remaining candidates are even older.
+            # The index compares only hashes, so the candidate may have another key.
             if (use := key_use(record)) is not None and use.key == key:
                 return KeyRow(key, seq, record.time_us, use.hash)
         return None

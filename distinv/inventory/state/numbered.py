@@ -67,6 +67,7 @@ class NumberedTable(Generic[R]):
         if row is not None or number > self.last:
             return row
         row = self.changed.get(number) or self.read(number)
+        # All open rows are in `live`. An open row on disk is thus an old version of a closed one.
         if row is not None and row.state < self._closed_state:
             raise StoreDamaged(
                 f"the store is damaged: row {number} of {self.table.name} is outdated"

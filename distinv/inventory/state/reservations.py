@@ -38,12 +38,16 @@ class ReservationTable:
         counts = counts | {number: counts.get(number, 0) + 1}
         counts = {each: count for each, count in counts.items() if each in self.rows.live}
         if len(counts) > _REPEATED_MAX:
+            # Give up the oldest reservation. Its count becomes unknown, and not 0, so that
+            # `has_at_most` cannot wrongly allow its release.
             unknown_to = min(counts)
             del counts[unknown_to]
         self.repeated = RepeatedCommits(unknown_to, counts)
 
     def has_at_most(self, commits: int, row: ReservationRow) -> bool:
         """Return whether a reservation is held, or known to have at most this many commits."""
+        # `counts` has only the repeats, so the first commit is added. A backorder, or a committed
+        # reservation whose count is unknown, gives False.
         if row.state == State.COMMITTED and self.repeated and row.id > self.repeated.unknown_to:
             return 1 + self.repeated.counts.get(row.id, 0) <= commits
         return row.state == State.HELD
@@ -78,6 +82,7 @@ class ReservationTable:
         while deadlines:
             deadline_us, number = deadlines[0]
             row = live.get(number)
+            # An entry is stale if its reservation has since ended, or been committed or extended.
             if row is not None and row.state == State.HELD and row.deadline_us == deadline_us:
                 return row
             heappop(deadlines)

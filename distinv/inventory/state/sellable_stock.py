@@ -24,6 +24,8 @@ def sellable_stock(tables: Tables, query: SellableQuery, limits: Limits) -> tupl
         locations = {name: tables.location(name) for name in query.locations}
     elif tables.count_locations() <= FEW_LOCATIONS:
         locations = {location.name: location for location in tables.locations()}
+    # Lookups try every pair, even one without a level: 100 items at 4 locations take 400. If those
+    # are too many, reading only the levels that exist keeps the work bounded.
     if locations is not None and len(query.skus) * len(locations) <= limits.page_scan_rows:
         totals = _look_up(tables, query, locations)
     else:
@@ -58,6 +60,7 @@ def _scan(
                     f"These items have more than {most} stock levels. Ask for fewer SKUs at a time."
                 )
             location = find_location(row[1])
+            # The location is None if it has been deleted, or if the query does not name it.
             if location is not None and location.sellable:
                 total += max(0, tables.available_in(row) - query.keep)
         yield total

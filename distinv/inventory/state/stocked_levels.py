@@ -43,6 +43,8 @@ class StockSearch:
         if self.is_complete:
             return False
         (start,) = database.execute(_NEXT_SKU, (self._start, STEP_ITEMS)).fetchone() or (None,)
+        # The catalog has ended, or a damaged SKU has the wrong type or is out of order. Continuing
+        # from such a SKU might never end.
         if not isinstance(start, str) or start <= self._start:
             return False
         self._start = start
