@@ -48,6 +48,7 @@ class InheritanceIndex:
         """Index the new reversals in the open transaction, or leave them to the backfill."""
         ledger = self._ledger
         for seq, body in reporting_work(ledger.new_reversals):
+            # An unfinished backfill will reach this seq too, and keeps the order of invariant 3.
             if ledger.inheritance_missing_from is not None or not may_inherit_reference(body):
                 continue
             if self._database.damage:
@@ -95,6 +96,7 @@ class InheritanceIndex:
 
     def _add(self, seq: int, body: bytes) -> int:
         """Index a command, and return its number of entries."""
+        # A new reversal may have been archived before its turn came.
         if seq <= self._ledger.horizon.seq:
             return 0
         outline = self._outlines.focus_on_row(seq, body)
@@ -125,6 +127,7 @@ class InheritanceIndex:
         references = set()
         for level, deltas in reporting_work(self._outlines.lines(seq).deltas.items()):
             for step, delta in deltas:
+                # A line with its own reference inherits none.
                 if step.reference:
                     continue
                 tracer = ReversalTracer(self._outlines, level)

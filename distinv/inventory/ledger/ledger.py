@@ -57,6 +57,7 @@ def ledger_page(
     if isinstance(query, LedgerUntilQuery):
         last = min(last, pin_of(tables, query.until, last_seq, skipped_ranges).seq)
     page = _Page(query, limits, facts)
+    # With a reference, its index finds the commands, and the SKU is only a filter.
     if query.sku is not None and query.reference is None:
         _fill_from_item(page, ItemHistory(tables, query, limits), first, last)
     else:
@@ -84,6 +85,8 @@ def _fill_from_records(
     scanned = 0
     blocks_read = reader.blocks_read
     for record in records:
+        # The previous page has paid for the record in which it ended. A large one would otherwise
+        # use up this page's budget too, and the cursor might never advance.
         if record.seq != page.begun:
             scanned += _lines_of(record) + (reader.blocks_read - blocks_read) * BLOCK_LINES
         if page.add(list(enumerate(ledger_rows(record)))):
@@ -100,7 +103,10 @@ def _asks_for_archived(query: LedgerQuery, horizon: Horizon) -> bool:
     Such a caller would miss entries without noticing. A query from the very beginning just lists
     what remains.
     """
+    # Newest first, the cursor is an upper bound, and the listing simply ends at the horizon.
     after = None if query.newest_first else query.after
+    # With the horizon at seq 40, `since_seq` may be 1, which is the beginning, or above 40. A
+    # cursor within seq 40 is refused, unless it follows all lines of that command.
     return (
         1 < (query.since_seq or 0) <= horizon.seq
         or (query.since_us is not None and query.since_us <= horizon.time_us)
@@ -135,6 +141,7 @@ class _Page:
             position = (row.seq, line)
             if self._is_filtered and not self._may_match(row):
                 continue
+            # The previous page may have ended in the middle of this command.
             if row.seq == self.begun and not self._is_after(position):
                 continue
             facts = None
@@ -144,6 +151,7 @@ class _Page:
                 reference = (
                     facts.reference if facts is not None and facts.reference else row.reference
                 )
+            # This filter comes last, because only the facts show an inherited reference.
             if query.reference not in (None, reference):
                 continue
             if len(self.rows) == query.limit or self._room_bytes <= 0:
@@ -163,6 +171,8 @@ class _Page:
         if self._source is None:
             return row, None
         wanted = self._query.reference
+        # An entry can count for a reference that it does not have. A return inherits that of its
+        # sale, and an import's undo has a share for each order that it undoes.
         if wanted and wanted != row.reference and row.kind in KINDS_WITH_FACTS:
             return self._source.under(wanted, row, line) or (row, None)
         return row, self._source.of(row, line)

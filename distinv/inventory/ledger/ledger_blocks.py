@@ -74,6 +74,7 @@ class LedgerReader:
         if not (block and block[0][0] <= seq <= block[-1][0]):
             self.cost += _READ_COST
             found = self._has_blocks and self._block_with(seq)
+            # No block reaches this seq, so its row can only be in the tail.
             if not found:
                 return self._database.ledger.get(seq)
             block = self._block = self._inflate(*found)
@@ -81,6 +82,7 @@ class LedgerReader:
             if cache is not None:
                 cache.update({each[0]: each for each in block})
         row = block[bisect_left(block, (seq,))]
+        # A rejected command has a seq but no row, so the search may have found a later one.
         return row if row[0] == seq else None
 
     def distant_row(self, seq: int, cache: dict[int, Row]) -> Row | None:
@@ -107,6 +109,7 @@ class LedgerReader:
         low, high = 1, last_seq + 1
         while low < high:
             middle = (low + high) // 2
+            # `middle` may have no row, because its command was rejected. The next row stands in.
             row = next(self.rows(middle), None)
             if row is None or row[1] >= time_us:
                 high = middle
@@ -137,6 +140,7 @@ class LedgerReader:
         """Yield the blocks of a range. A block is read only when it is needed."""
         table = self._database.ledger_blocks
         if newest_first:
+            # A block's key is its last seq. Seq 100 may be in the block with the key 128.
             end = self._block_with(last)
             yield from table.scan((first,), (end[0] if end else last,), reverse=True)
             return
@@ -172,6 +176,7 @@ class LedgerWriter:
         self._tail_rows += len(rows)
         self._tail_bytes += sum([len(row[3]) for row in rows])
         is_full = self._is_full(self._tail_rows, self._tail_bytes)
+        # Packing reads and rewrites the older rows of the tail, so a damaged store omits it.
         if is_full and self._block_rows and not self._database.damage:
             rows = self._write_blocks(rows)
         self._database.ledger.put(rows)
@@ -183,6 +188,7 @@ class LedgerWriter:
         self._database.ledger.delete((), (seq,))
         self._tail_rows = self._block_rows
         first = next(blocks.scan(), None)
+        # `seq` may lie within a block, which is then rewritten with only its later rows.
         if first is not None and (rows := inflate(*first))[0][0] <= seq:
             kept = _deflate([row for row in rows if row[0] > seq])
             blocks.put([(first[0], kept)])
@@ -193,6 +199,7 @@ class LedgerWriter:
     def _write_blocks(self, new: list[Row]) -> list[Row]:
         """Pack the tail and then the `new` rows into full blocks. Return the new rows left over."""
         tail, complete = self._read_tail(new)
+        # The new rows must wait while a part of the tail is unread, or a block would skip it.
         rows = tail + new if complete else tail
         blocks, start, size = [], 0, 0
         for end, row in enumerate(rows, 1):
@@ -236,6 +243,7 @@ def inflate(last_seq: int, body: bytes) -> list[Row]:
     try:
         inflater = zlib.decompressobj()
         rows = _decode(inflater.decompress(body, _INFLATED_BYTES_MAX))
+        # A `decompressobj` raises no error for a truncated stream. A block's key is its last seq.
         if not (inflater.eof and rows and rows[-1][0] == last_seq):
             raise ValueError("it is incomplete")
     except (zlib.error, msgspec.MsgspecError, TypeError, ValueError) as error:

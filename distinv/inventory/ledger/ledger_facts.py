@@ -75,6 +75,7 @@ class LedgerFacts:
         cached = self._commands.get(self._key(row.seq))
         if cached is None:
             return self._derive(row, number)
+        # A single element is shared by all entries of the command.
         facts = cached.entries[number if len(cached.entries) > 1 else 0]
         if facts is None or not facts.cause:
             return facts
@@ -100,8 +101,10 @@ class LedgerFacts:
             return self._of_reason(row, number)
         if row.kind not in KINDS_WITH_FACTS:
             return None
+        # A `set_on_hand` has a time of counting only if its reason makes it a physical count.
         if row.kind == "set_on_hand" and (row.reason != COUNT or row.occurred_at_us is None):
             return None  # The entry itself shows the time of a count that is not dated.
+        # The only possible fact of such a line is an inherited reference.
         if row.kind == "already_counted" and row.reference:
             return None
         self._outlines.focus_on(row.seq)
@@ -150,6 +153,7 @@ class LedgerFacts:
                 entries += len(facts.entries)
                 if room_bytes >= 0:  # A huge row must go without its facts, or it would never fit.
                     commands.append(facts)
+            # This row is left to the next page. The first row stays, so that the position advances.
             if room_bytes < 0 and index > 0:
                 history = _shortened(history, index)
                 break
@@ -163,6 +167,7 @@ class LedgerFacts:
     def _of_command(self, row: HistoryRow) -> CommandFacts | None:
         cached = self._commands.get(self._key(row.seq))
         if cached is not None:
+            # A command without facts is cached too, so that it is not examined again.
             return cached if any(cached.entries) else None
         try:
             facts = self._derive_all(row)
@@ -193,12 +198,14 @@ class LedgerFacts:
             return EntryFacts(cause=step.cause)
         if step.stocktake:
             times = self._outlines.count_times(step.stocktake)
+            # The result is a single time only if all lines were counted at the same time.
             if isinstance(times, int):
                 return EntryFacts(counted_us=times)
         return None
 
     def _of_plain_undo(self, step: OutlineStep, row: HistoryRow) -> EntryFacts | None:
         original = self._outlines.get(step.reverses)
+        # If the original's operations differ in reference or cause, each line must be traced.
         if original is None or original.reference is None:
             return None
         if original.cause is None:

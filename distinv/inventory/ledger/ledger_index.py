@@ -122,6 +122,7 @@ class HashIndex:
         size = self.ENTRY_BYTES
         start, end = self._end_of(packed, first - 1), self._end_of(packed, last)
         while (at := (packed.rfind if newest_first else packed.find)(digest, start, end)) >= 0:
+            # The same bytes can also occur within a seq, or across two entries.
             if at % size == 0:
                 yield self._seq_at(packed, at)
             start, end = (start, at + len(digest) - 1) if newest_first else (at + 1, end)
@@ -184,6 +185,8 @@ class ReferenceIndex(HashIndex):
         suffix = seq.to_bytes(SEQ_BYTES)
         entry = _hash(text, self.HASH_BYTES) + suffix
         shard = self._buffer[entry[0]]
+        # A command adds a text twice if, for example, two of its operations share a reference. The
+        # first two tests are cheap, and spare most calls the search.
         if (
             seq == self._last_seq
             and shard.endswith(suffix)
@@ -290,6 +293,7 @@ class KeyIndex(HashIndex):
             buckets = [first + (_from_bytes(digest) >> shift) for digest in doubtful]
             rows = self._database.key_index.get_many(buckets)
             for digest, bucket in zip(doubtful, buckets):
+                # A false match is harmless. It only sends a new key through the full lookup.
                 if bucket in rows and digest in rows[bucket][1]:
                     found.add(digest)
         if found:
@@ -474,6 +478,7 @@ class LedgerIndex:
 
     def take_steps(self, steps: int, last_seq: int, expired_us: int) -> None:
         """Store the new entries, so that rebuilding them no longer needs their ledger rows."""
+        # A damaged store keeps its new entries in memory, and rebuilds them from the ledger.
         if self._database.damage or not self._rows:
             return
         self._rows = 0

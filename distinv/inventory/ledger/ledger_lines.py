@@ -207,6 +207,7 @@ class LineReader:
 
     def excerpt(self, seq: int, sku: str) -> Excerpt | None:
         """Like `group`, but without the neighbors, which is faster for a single SKU."""
+        # The caches may still have rows that archiving has removed.
         if seq <= self._removed_to:
             return None
         self.cost += _LOOKUP_COST
@@ -242,6 +243,7 @@ class LineReader:
                 if sku is None or line.sku == sku:
                     lines.append(SkuLine(line, effect.kind, index, number))
             row_lines += len(effect.lines)
+            # Lines such as those of a reservation are no ledger entries, so they use up no number.
             if effect.kind not in NON_MOVING_KINDS:
                 movements += len(effect.lines)
         self.cost += row_lines

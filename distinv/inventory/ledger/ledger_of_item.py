@@ -77,6 +77,8 @@ class ItemHistory:
             if self._walk is None or self._walk.last < first:
                 self._walk = self._new_walk(last)
             walk = self._walk
+            # The oldest command is found last, so the walk must pass the whole range before
+            # anything is listed. Getting down to `last` and on to `first` are separate phases.
             if not (self._reach(walk, last + 1) and self._reach(walk, first)):
                 yield from self._scan(first, last)
                 return
@@ -86,6 +88,7 @@ class ItemHistory:
             first = walk.last + 1
 
     def _newest_first(self, first: int, last: int) -> Iterator[tuple[int, Entries]]:
+        # A kept walk has not collected the commands after its own `last`.
         if self._walk is None or self._walk.last < last:
             self._walk = self._new_walk(last)
         walk = self._walk
@@ -160,6 +163,8 @@ class ItemHistory:
         """Return a movement of a level that leads quickly to all those up to `last`."""
         if latest <= last:
             return latest
+        # The level has moved after `last`. To skip those movements, start at `last` if that command
+        # moved the level, or else at a sample soon after it.
         if self._ledger.has_changed(self._sku, location, last, moved=True):
             return last
         return self._ledger.sample_after(self._sku, location, last, latest, moved=True) or latest

@@ -185,6 +185,7 @@ class CommandLines:
                 self._add_totals(step, effect.subject, tables)
 
     def _add_totals(self, step: OutlineStep, subject: Subject | None, tables: Tables) -> None:
+        # If the command reverses one seq twice, the second step starts from the first one's totals.
         before = self._latest.get(step.reverses)
         if before is None:
             stored: Quantities = ()
@@ -273,6 +274,7 @@ class Outlines:
             if row is None:
                 return 0
             times = {line.sku: line.time_us for line in row.lines}
+            # Without the cap, a huge stocktake would evict itself, and be read for each line.
             size_bytes = min(_TIME_BYTES * len(times), _TIMES_CACHED_BYTES // 2)
             if len(set(times.values())) == 1:
                 times = row.lines[0].time_us
@@ -284,6 +286,7 @@ class Outlines:
         report_work()
         unwritten = self._tables.ledger.new
         index = bisect_left(unwritten, (seq,))
+        # Watchers get a command before its row is written. Number 0 rules out an expiry row.
         if index < len(unwritten) and unwritten[index][:2] == (seq, 0):
             return unwritten[index][-1]
         row = self._rows.get(seq) or self._read(seq)
@@ -343,6 +346,7 @@ def _outline(seq: int, body: bytes) -> Outline:
     try:
         effects = _decode_effects(body)
         for index, effect in enumerate(effects):
+            # Only the kinds that can change `on_hand` have a default reason.
             if effect.kind in DEFAULT_REASONS:
                 outline.steps.append(_step(seq, index, outline.entries, effect))
                 outline.entries += len(effect.lines)
@@ -353,6 +357,7 @@ def _outline(seq: int, body: bytes) -> Outline:
     ships = set()
     references = set()
     for step in outline.steps:
+        # These two kinds only follow from other movements, so they do not make a command mixed.
         if step.kind == Kind.ALREADY_COUNTED:
             outline.has_already_counted = True
         elif step.kind != Kind.SHORTFALL:
@@ -360,6 +365,8 @@ def _outline(seq: int, body: bytes) -> Outline:
             ships.add(step.kind in SALE_KINDS)
             references.add(step.reference)
     outline.only_ships = ships == {True}
+    # A `ship` of damaged goods and an `adjust` have the same cause. They still count as mixed,
+    # because shipped goods are reversed apart from the rest.
     if len(step_causes) == 1 and len(ships) == 1:
         outline.cause = step_causes.pop()
     if len(references) == 1:
@@ -379,6 +386,8 @@ def _keep_sales(steps: list[OutlineStep], effects: list[_Effect]) -> None:
     is_imported = _is_imported_order(effects)
     taken_back = {reasons.meaning_of(step.reason) for step in steps if _takes_back(step)}
     for step in shipments:
+        # An exchange with the reason "returned" takes back one mug and ships another. That shipment
+        # is a sale, although its reason alone would mean a return to the supplier.
         if is_imported or reasons.meaning_of(step.reason) in taken_back:
             step.cause = step.evident_cause
 
@@ -402,6 +411,8 @@ def _cause_of_all_lines(effect: _Effect) -> str | None:
     kind = KIND_NAMES[effect.kind]
     reason = effect.about.reason
     cause = causes.cause_of(kind, reason)
+    # Only in this case does the cause depend on a line's sign. With the reason "returned", an
+    # `adjust` of +2 came from a customer, and one of -2 went back to the supplier.
     if effect.kind != Kind.ADJUST or cause != causes.RETURNED:
         return cause
     directions = {_decode_line(line).delta < 0 for line in effect.lines}

@@ -43,6 +43,7 @@ class ReferenceSearch:
     def seqs(self, first: int, last: int, *, newest_first: bool) -> Iterator[int]:
         """Iterate over the written commands that may have or inherit the reference."""
         ledger = self._ledger
+        # An incomplete index matters only if something has been reversed.
         if ledger.inheritance_missing_from is not None and ledger.reversal_tables():
             search = self._newest_first if newest_first else self._oldest_first
             return search(first, last)

@@ -60,6 +60,8 @@ class _Original(msgspec.Struct, gc=False):
         """Return the first units of `rest`. Several causes are undone in their booked order."""
         if units == self.rest_units:
             return self.rest
+        # The original may be a return that was not restocked, and so changed no stock. Two of its
+        # units are then {returned: 2, not_restocked: -2}.
         if not self.rest_change:
             return _first_units(self.not_restocked, units) | {causes.NOT_RESTOCKED: -units}
         if self.rest_change > 0:
@@ -85,6 +87,7 @@ class ReversalTracer:
     def trace(self, step: OutlineStep, delta: int, depth: int = 0) -> Traced:
         """Return the breakdown and the reference of any line."""
         outline = self._outlines.get(step.reverses) if depth < DEPTH_MAX else None
+        # The line reverses nothing, or its original is gone, or the series is too long to follow.
         if outline is None:
             return Traced(_without_original(step, delta), step.reference)
         traced = _from_outline(step, outline, delta)
@@ -103,12 +106,15 @@ class ReversalTracer:
         for _ in range(DEPTH_MAX):
             steps = self._steps_at(seq)
             targets = {step.reverses for step in steps if step.kind != Kind.ALREADY_COUNTED}
+            # With several originals at this level, it is unknown to which one the line belongs.
             outline = self._outlines.get(targets.pop()) if len(targets) == 1 else None
             if outline is None or not outline.has_already_counted:
                 break
             seq = outline.seq
             steps = self._steps_at(seq)
             references = {step.reference for step in steps if step.kind == Kind.ALREADY_COUNTED}
+            # If that line has no reference either, it may inherit one, so the loop goes further
+            # back.
             if references != {""}:
                 return _only(references)
         return ""
@@ -132,8 +138,12 @@ class ReversalTracer:
         original = self._original(outline.seq, depth)
         taken = self._taken(step, depth)
         of_shipped = _of_shipped(step, outline, taken.units, taken.unsold)
+        # Shipped goods were taken back, but the stock is unchanged, so they were not restocked. If
+        # the original also moved other goods here, a correction may instead have undone both: +2
+        # for a shipment and -2 for a receipt.
         if taken.units and not delta and (step.is_marked_return or not original.rest):
             return of_shipped | {causes.NOT_RESTOCKED: -taken.units}
+        # The original only shipped from this level, so the whole delta is shipped goods.
         if original.shipped and not original.rest:
             return _of_shipped(step, outline, delta, taken.unsold)
         of_rest = self._undone_rest(step, original, delta - taken.units)
@@ -199,6 +209,7 @@ class ReversalTracer:
         lines = self._outlines.lines(seq)
         original = _Original(lines.shipped.get(self._level, 0))
         for step, delta in lines.deltas.get(self._level, ()):
+            # `shipped` is 0 if the command also counted this level. Its sale is then in `rest`.
             if step.kind in SALE_KINDS and original.shipped:
                 original.references.add(step.reference)
                 cause = step.cause_of_line(delta)
@@ -209,6 +220,8 @@ class ReversalTracer:
                 original.rest = combined(original.rest, traced.breakdown)
                 original.references.add(traced.reference)
                 not_restocked = -traced.breakdown.get(causes.NOT_RESTOCKED, 0)
+                # This step took back shipped goods without restocking them. Its delta does not show
+                # those units, but `rest_units` needs them for a partial reversal.
                 if not_restocked > 0 and self._originals[step.reverses, self._level].shipped:
                     taken_back = _first_units(traced.breakdown, not_restocked)
                     original.not_restocked = combined(original.not_restocked, taken_back)
@@ -231,6 +244,7 @@ def _without_original(step: OutlineStep, delta: int) -> Breakdown:
     """Return the breakdown of a line that reverses nothing, or a command that is gone."""
     if step.kind != Kind.REVERSE:
         return combined({step.cause_of_line(delta): delta})
+    # Even without the original, the mark shows that shipped goods have come back.
     if step.is_marked_return and delta > 0:
         return {causes.SOLD if _withdraws_sale(step) else causes.RETURNED: delta}
     return causes.evident_breakdown("reverse", reasons.meaning_of(step.reason), delta)
@@ -256,6 +270,8 @@ def _cause_for_sale(step: OutlineStep, original: Outline) -> str:
         return causes.SOLD
     if step.is_marked_return or reasons.meaning_of(step.reason) == reasons.RETURNED:
         return causes.RETURNED
+    # Any other stated reason, such as "too small", also means a return. Without a reason, the
+    # reversal is a correction, which lowers the units sold.
     if original.only_ships and step.reason:
         return causes.RETURNED  # Protocol 3 did not mark its returns.
     return causes.SOLD

@@ -84,6 +84,7 @@ class LedgerTable:
         self._database = database
         self._limits = limits
         after, seq = state.indexed_after, state.seq
+        # `after` is None before schema 5, which added the indexes, the samples and the blocks.
         self.index = None if after is None else LedgerIndex(database, after)
         self._next_sampled = LAST_SEQ if after is None else next_sampled(seq + 1)
         self.landmarks_after = state.unindexed_landmarks_to
@@ -132,10 +133,12 @@ class LedgerTable:
             about = effect[1]
             if kind in LANDMARK_KINDS:
                 may_be_landmark = True
+                # A command with several reversals is listed only once.
                 if kind == Kind.REVERSE and seq != self.last_reversal:
                     self.last_reversal = seq
                     self.new_reversals.append((seq, body))
             if reference := about.reference:
+                # Before schema 5, each reference gets a row of `ledger_references`.
                 if self.index is None:
                     self._references.append((reference, seq))
                 else:
@@ -316,6 +319,7 @@ class LedgerTable:
     def rows_after(self, position: HistoryPosition) -> Iterator[Line]:
         """Iterate over all rows after a position. The table must not change meanwhile."""
         for lines in (self.new, self._written):
+            # If the rows in memory start after the position, others may lie in between.
             if lines and position >= _position_of(lines[0]):
                 first = bisect_right(lines, position, key=_position_of)
                 newer = self.new if lines is self._written else ()
@@ -352,11 +356,13 @@ class LedgerTable:
         if not self.new:
             return
         database, commands = self._database, self.new
+        # The state row has these two fields since schema 6.
         if database.summaries is not None:
             self.digest = crc32(b"".join(map(_BODY, commands)), self.digest)
             seq, number, time_us, _, body = commands[-1]
             self.last_row = seq, number, row_checksum(time_us, body)
         if self._new_expiries:
+            # Expiries have a table of their own. Only their rows have a number (`line[1]`) above 0.
             database.expiries.put(map(_EXPIRY, [line for line in self.new if line[1]]))
             commands = [line for line in self.new if not line[1]]
             self._new_expiries = False

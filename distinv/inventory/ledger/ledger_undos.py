@@ -87,6 +87,8 @@ class _Divider:
             original = self._original(reversal.reverses, depth)
             undone = original.counted if is_counted else original.moved
         references = {owner for owner, _ in undone}
+        # The undone command had several references at this level. Its units are undone in their
+        # booked order, so this line continues where earlier reversals have stopped.
         if len(references) > 1:
             start = 0 if is_counted else self._reversed_before(reversal, undone)
             return _opposite_of_units(undone, start, start + abs(delta))
@@ -96,6 +98,8 @@ class _Divider:
     def _cancelled_by(self, counted: OutlineStep, delta: int) -> OutlineStep:
         """Return the step that an `ALREADY_COUNTED` line cancels; see `late.already_counted`."""
         steps = [step for step, _ in self._outlines.lines(counted.seq).deltas[self._level]]
+        # A decrease is cancelled before it is booked, and an increase afterwards. A line of +2 thus
+        # belongs to the next step, and a line of -2 to the previous one.
         if delta > 0:
             return next((step for step in steps if step.index > counted.index), counted)
         return next((step for step in reversed(steps) if step.index < counted.index), counted)

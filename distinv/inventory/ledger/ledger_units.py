@@ -35,6 +35,7 @@ def former_item(tables: Tables, sku: str, seq: int) -> ItemRow | None:
     measures = {measure_in(key) for by_seq, key in retired if by_seq == first_seq}
     if len(measures) > 1:  # The index does not say in which order a command retired its units.
         measures -= _retired_between(changes)
+    # No measure is left if the command retired its first unit twice: kg to g, to kg, and to g.
     unit, scale = measures.pop() if measures else _measure_before(tables, sku, first_seq)
     deleted = [item for kind, item in changes if kind == Kind.DELETE_ITEM]
     name = deleted[0].name if deleted else ""
@@ -50,6 +51,7 @@ def _retired_between(changes: list[tuple[int, ItemRow]]) -> set[Measure]:
     """Return the measures that a command has retired after its first change of an item."""
     retired = set()
     for (earlier_kind, earlier), (kind, item) in pairwise(changes):
+        # The item is created again, so it has no measure to retire.
         if earlier_kind == Kind.DELETE_ITEM:
             continue
         measure = earlier.unit, earlier.scale
@@ -94,9 +96,11 @@ class FormerUnitFinder:
         if index == len(retired):
             return None
         by_seq, key = retired[index]
+        # The entry's own command changed the unit, and the entry may have followed that change.
         if by_seq == entry.seq and (measure := self._measures_within(by_seq).get(entry)):
             return measure
         retired_at_once = bisect_right(retired, (by_seq + 1,)) - index
+        # If one command retired several units, only its effects show which of them came first.
         if retired_at_once == 1:
             return measure_in(key)
         return self._first_retired(entry.sku, by_seq)

@@ -56,6 +56,7 @@ class Walk:
         links: dict[str, int] = {}
         for found in excerpt.lines:
             if found.is_movement:
+                # A command may move a level twice. Only the first line links to an earlier command.
                 links.setdefault(found.line.location, found.line.previous)
         # Where a link was lost, try each earlier command until the chain resumes.
         without_link = seq - 1 if seq < self._salvaged else 0
@@ -65,6 +66,7 @@ class Walk:
             if previous >= seq:
                 raise StoreDamaged(f"the ledger is damaged: cycle at seq {seq}")
             self.follow(location, previous)
+        # A walk may start after `last`, at a sample or at a level's latest movement.
         if seq <= self.last:
             self._found.append(seq)
 

@@ -17,6 +17,8 @@ _COMPACT_DATE = re.compile(r"(20\d\d)(0[1-9]|1[0-2])(0[1-9]|[12]\d|3[01])(\d\d){
 
 def check_not_a_date(seq: int, last_seq: int, skipped_ranges: Sequence[SkippedRange]) -> None:
     """Raise InvalidRequest for a number such as 20261025, unless the history has that seq."""
+    # A listing may start at the next seq. A restore skips so many seqs that a date can be below
+    # `last_seq`, and yet be no seq of this history.
     if (seq > last_seq + 1 or is_lost(skipped_ranges, seq)) and (
         day := _COMPACT_DATE.fullmatch(str(seq))
     ):
@@ -34,11 +36,14 @@ def pin_of(
 
     The tables must be written. Raises InvalidRequest if the history does not include the position.
     """
+    # A cursor has one pin for each partition.
     if len(pins) > 1:
         raise InvalidRequest("`after` is a cursor of a partitioned inventory.")
     horizon = tables.ledger.horizon
+    # A cursor's pin takes precedence over the time, so that all pages show the same position.
     if at.is_time and not pins:
         is_archived = horizon.seq > 0 and at.value < horizon.time_us
+        # Seq 0 is before the horizon, so the check below rejects an archived time.
         pin = Pin(0, 0) if is_archived else _last_row_at(tables, at.value, last_seq)
     else:
         pin = pins[0] if pins else Pin(at.value, 0)

@@ -23,6 +23,7 @@ def reversals_of(ledger: LedgerTable, reference: str, last_seq: int, most: int) 
         kinds = [effect.kind for effect in record.effects if effect.about.reference == reference]
         if Kind.REVERSE in kinds:  # Its original may be archived.
             found[seq] = None
+        # The reversals of these commands concern the order too, even under another reference.
         if Kind.REVERSE in kinds or Kind.FULFILL in kinds:
             pending.append(seq)
     tables = ledger.reversal_tables()
