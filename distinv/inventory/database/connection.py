@@ -114,10 +114,12 @@ class StoreConnection:
 
     def close(self) -> None:
         """Close without committing. Calling this again has no effect."""
+        # This keeps `forget_interruption` from making a closed store usable.
         self._interruption_error = None
         self.fatal_error = self.fatal_error or StorageError(f"the store {self._path} is closed")
         if self.file is not None:
             self.file.prepare_to_close()
+        # There is no connection yet if opening has failed.
         database = getattr(self, "database", None)
         if database is not None:
             inherited.close_own(database)
@@ -268,10 +270,13 @@ class StoreConnection:
             failure: DistinvError = storage_error(f"the store {self._path} failed", error)
             self.fatal_error = self.fatal_error or failure  # A checkpoint may have failed first.
             raise failure from error
+        # Later calls keep raising the first failure.
         if self.fatal_error is not None:
             return
         if isinstance(error, DistinvError):
             self.fatal_error = error
             return
+        # Any other exception, such as Ctrl-C, is no fault of the file. `forget_interruption` can
+        # therefore clear this error.
         self._interruption_error = StorageError(f"the store {self._path} failed earlier: {error!r}")
         self.fatal_error = self._interruption_error

@@ -46,6 +46,7 @@ def verify_checksum(path: Path) -> bool:
         return False  # Opening the store fails too, with better advice.
     with naming(path), real.open("rb") as file:
         header = file.read(_HEADER_BYTES)
+        # Either copy is enough, so that damage to one of them cannot turn the check off.
         if _MARKER not in (header[_COUNTER], header[_COUNTER_COPY]):
             return False
         if header[_CHECKSUM] != _checksum(header, file):

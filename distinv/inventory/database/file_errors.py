@@ -55,6 +55,8 @@ def reporting_os_errors(path: Path) -> Iterator[None]:
         raise _os_error(path, error) from error
     except StorageError as error:
         cause = error.__cause__
+        # A lower layer has mistaken an exception from the application's signal handler, such as the
+        # TimeoutError of an alarm, for a disk error.
         if isinstance(cause, OSError) and _is_from_application(cause):
             raise cause from None
         # BlockingIOError means that the directory is locked.

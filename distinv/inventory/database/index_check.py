@@ -28,6 +28,7 @@ def index_problems(database: Database, state: StoreState, limits: Limits) -> Ite
     expired_us = max(state.keys_expired_us, state.time_us - limits.keys_kept_us)
     for record in tracked_records("checking the indexes", database, indexed_after + 1):
         use, seq = key_use(record), record.seq
+        # The index drops expired keys, so only the others must be in it.
         if use is not None and record.time_us > expired_us and not index.keys.has(use.key, seq):
             yield f"key {use.key!r} of seq {seq} is missing from the key index"
         texts = references_of(record, with_landmarks=seq > state.unindexed_landmarks_to)
@@ -43,8 +44,11 @@ def _key_table_problems(
     for key, seq, time_us, digest in tracked("checking the keys", rows, lambda: state.keys):
         if seq <= state.horizon.seq:
             continue  # The key has expired, and only awaits its removal.
+        # A salvage keeps the key of a lost command, with an empty hash.
         if not digest and state.salvage.has_lost(seq):
             continue
+        # Ledger rows before `keys_recorded_from` do not contain their keys. A row from before the
+        # log's first timestamp has the time 0, whereas `start_clock` has given its key a time.
         record = ledger.record(seq)
         if record is None:
             yield f"key {key!r} refers to seq {seq}, which is not in the ledger"

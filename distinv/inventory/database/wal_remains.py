@@ -43,13 +43,16 @@ def merge_readable_frames(wal: Path, unreadable: Sequence[range], store: Path) -
     has_last_commit = True
     with store.open("r+b") as target:
         for frame in _frames(wal, page_bytes, unreadable):
+            # The lost frame may belong to the last commit, unless a readable commit follows.
             if frame is None:
                 has_last_commit = False
                 continue
+            # If the header is lost, the first readable frame supplies the salt.
             salt = salt or frame.salt
             if frame.salt != salt or not frame.page:
                 break  # The rest is left over from before the last checkpoint.
             pending[frame.page] = frame.content
+            # Pages wait for their commit, so that an unfinished transaction is never merged.
             if frame.ends_commit:
                 for page, content in pending.items():
                     target.seek((page - 1) * page_bytes)
