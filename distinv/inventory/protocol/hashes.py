@@ -77,6 +77,7 @@ def payload_hash(command: Command) -> bytes:
             part.append(_sums(operation.lines, location))  # type: ignore[attr-defined]
         for name in names:
             value = getattr(operation, name)
+            # A retry may list an item's attributes in another order.
             part.append(sorted(value.items()) if isinstance(value, dict) else value)
         parts.append(part)
     hashed = _EMPTY_HASH.copy()
@@ -89,6 +90,8 @@ def _layout_of(operation: type[Operation]) -> tuple[object, bool, str, tuple[str
     """Return an operation's tag, whether it has lines, its location field and its other fields."""
     names = [name for name in operation.__struct_fields__ if name not in ("about", "lines")]
     has_lines = "lines" in operation.__struct_fields__
+    # The default location of the lines is hashed only through `_sums`, so a retry may name it in
+    # the lines instead. In a transfer, that field is `source`.
     location_fields = [name for name in ("source", "location") if has_lines and name in names]
     for location_field in location_fields[:1]:
         names.remove(location_field)

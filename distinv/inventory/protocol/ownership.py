@@ -44,6 +44,7 @@ def other_owner(sku: str, record: ItemRow) -> int | None:
     A discontinued record restricts nothing. It marks a copy of a partition, or a former one.
     """
     title = _TITLE.fullmatch(record.name)
+    # Every partition has a record of its own, whichever of them the hash of `LAYOUT_SKU` selects.
     if title is None or record.discontinued or sku == LAYOUT_SKU:
         return None
     owner = owner_of(sku, int(title["count"]))

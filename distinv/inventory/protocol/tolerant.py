@@ -33,6 +33,7 @@ def _type_of(decoder: msgspec.msgpack.Decoder[Any]) -> Type:
 
 def _known_part(value: Any, expected: Type) -> Any:
     """Strip unknown trailing fields from `value`, and replace unknown structs with None."""
+    # Structs are encoded as arrays, so no other value can have unknown fields.
     if not isinstance(value, list) or not value:
         return value
     if isinstance(expected, VarTupleType):
@@ -40,8 +41,10 @@ def _known_part(value: Any, expected: Type) -> Any:
     choices = expected.types if isinstance(expected, UnionType) else (expected,)
     structs = [each for each in choices if isinstance(each, StructType)]
     for struct in structs:
+        # A tagged struct has its tag as the first element. An untagged one is the only choice.
         if struct.tag in (None, value[0]):
             start = 0 if struct.tag is None else 1
             fields = zip(value[start:], struct.fields, strict=False)
             return value[:start] + [_known_part(each, field.type) for each, field in fields]
+    # If a struct was expected but no tag matches, a later release has added it to the union.
     return None if structs else value

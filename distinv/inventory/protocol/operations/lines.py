@@ -78,6 +78,7 @@ def check_lines(
         plain = type(sku) is str and sku.isascii() and 0 < len(sku) <= chars and "\0" not in sku
         if not plain:
             check_sku(sku, limits)
+        # Any other quantity is left to `check`, which may accept it, such as -2 in an `adjust`.
         if type(quantity) is not int or not 1 <= quantity <= most:
             check_for_sku(sku, check, quantity, limits)
         if line.location is not None:
