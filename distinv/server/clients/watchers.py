@@ -70,13 +70,14 @@ class Watchers:
         if at is None or at > now:
             return []
         # A watcher that times out is answered at once, but changes are sent only at the set pace.
-        checks = self._has_changes and now >= self._next_send_at
+        is_check_due = self._has_changes and now >= self._next_send_at
         ready = [
             watcher
             for watcher in self.waiting.values()
-            if watcher.until <= now or (checks and not machine.has_nothing_new(watcher.query.query))
+            if watcher.until <= now
+            or (is_check_due and not machine.has_nothing_new(watcher.query.query))
         ]
-        if checks:
+        if is_check_due:
             self._has_changes = False
             if ready:
                 # With 30 watchers, the pause is three times as long as with 10 or fewer.

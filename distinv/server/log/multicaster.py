@@ -200,7 +200,8 @@ class Multicaster:
         strategy, body = self.strategy, message.body
         # Invariant 2. A server before protocol 3 sends the instance 0, which is accepted unless the
         # cluster has switched.
-        if message.instance != self._instance and (message.instance or self._switches):
+        is_older_accepted = not message.instance and not self._switches
+        if message.instance != self._instance and not is_older_accepted:
             return
         if strategy is not None:
             self._call_strategy(

@@ -163,8 +163,9 @@ class Dissolving:
     ) -> ClusterGone | None:
         """Handle a report from a non-member that a cluster has been dissolved."""
         own, node = self._endpoint.cluster_id, self._node
-        named = message.cluster_name == self._settings.cluster_name and message.cluster_id
-        if not named or incoming.cluster_id == message.cluster_id:
+        has_our_name = message.cluster_name == self._settings.cluster_name
+        is_from_member = incoming.cluster_id == message.cluster_id
+        if not has_our_name or not message.cluster_id or is_from_member:
             return None
         # An uninitialized server may be waiting to join the dissolved cluster.
         if node.bootstrap is not None:
