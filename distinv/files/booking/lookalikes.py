@@ -7,7 +7,7 @@ follow the import's previous batch.
 
 from __future__ import annotations
 
-from typing import Literal, NamedTuple
+from typing import Literal, NamedTuple, TypeAlias
 
 from distinv.api.history.commands import PastCommand
 from distinv.config import SECOND
@@ -21,6 +21,9 @@ _SKIPPED_BATCHES_MAX = 100
 """A larger gap would mean that 50,000 consecutive lines were skipped."""
 _PAUSE_US = 60 * SECOND
 """An import pauses for longer only if it is interrupted."""
+
+Origin: TypeAlias = Literal["import", "unsure", "other"]
+"""The probable sender of a command: the import, another program, or either of them."""
 
 
 class BatchOutline(NamedTuple):
@@ -53,7 +56,7 @@ class BatchOutline(NamedTuple):
         )
 
 
-def origin_of(command: BatchOutline, batch: BatchOutline) -> Literal["import", "unsure", "other"]:
+def origin_of(command: BatchOutline, batch: BatchOutline) -> Origin:
     """Judge who sent a command whose notes do not name the import, given one of the real batches.
 
     A skipped line or a resumed run can explain one oddity, so it takes two to rule the import out.
