@@ -219,3 +219,15 @@ def test_bully_winner_nominates_itself_again_when_the_leader_fails() -> None:
     assert Nominate(NodeId(5)) in receive(election, 1, ElectionCall(7), 0)
     assert Nominate(NodeId(5)) in list(election.on_suspect(NodeId(2), 2_000))
     assert list(election.on_suspect(None, 3_000)) == [], "the second nomination was effective"
+
+
+def test_announcement_from_the_server_itself_is_ignored() -> None:
+    election = bully(2, leader=None)
+    assert receive(election, 2, Coordinator(), 10) == []
+    assert election.phase is Phase.IDLE
+
+
+def test_bully_describes_its_messages_by_their_names_in_the_paper() -> None:
+    bodies = [msgspec.msgpack.encode(each) for each in (ElectionCall(7), Answer(7), Coordinator())]
+    names = [bully(2).describe_message(body, str) for body in bodies]
+    assert names == ["ELECTION", "ANSWER", "COORDINATOR"]

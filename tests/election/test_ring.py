@@ -220,3 +220,24 @@ def test_delayed_token_does_not_revive_a_finished_election() -> None:
 def test_malformed_ring_message_raises_bad_datagram(body: bytes) -> None:
     with pytest.raises(BadDatagram):
         decode_untrusted(body)
+
+
+def test_ring_does_nothing_before_its_deadline() -> None:
+    election = ring(2)
+    start(election)
+    assert list(election.on_deadline(ANSWER_US // 3 - 1)) == []
+    assert election.deadline() == ANSWER_US // 3
+
+
+def test_ring_describes_its_messages_with_the_name_of_the_candidate() -> None:
+    messages = Token(1, 4, 0, 1), Elected(1, 4, 0, 1), Ack(1, 1)
+    bodies = [msgspec.msgpack.encode(message) for message in messages]
+    names = [ring(2).describe_message(body, "server-{}".format) for body in bodies]
+    assert names == ["ELECTION(server-4)", "ELECTED(server-4)", "ACK"]
+
+
+def test_repeated_suspicion_does_not_restart_a_ring_election() -> None:
+    election = ring(2)
+    token = start(election)
+    assert list(election.on_suspect(None, 10)) == []
+    assert sent(list(election.on_deadline(ANSWER_US // 3))) == [(3, token)]
