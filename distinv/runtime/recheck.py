@@ -26,7 +26,7 @@ from distinv.inventory.database.damage import SQLITE_ERRORS
 from distinv.inventory.database.read_only import read_store
 from distinv.inventory.database.schema import check_copy
 from distinv.runtime.data_dir import kept_stores
-from distinv.runtime.data_dir.uncompared_stores import UncomparedStore
+from distinv.runtime.data_dir.uncompared_stores import UncomparedStore, Verdict
 from distinv.runtime.journal_repair import can_repair_journal
 from distinv.runtime.resources import Plan
 from distinv.runtime.snapshots import STORE_FILE, FileSnapshots
@@ -160,10 +160,10 @@ class Rechecks:
         # The comparison reads the engine's store, which is closed when the server starts over.
         if host.renewing or host.stopping:
             return
-        is_contained = store.is_contained_in(host.engine)
-        if is_contained is None:
+        verdict = store.compare_with(host.engine)
+        if verdict is Verdict.UNDECIDED:
             return
-        if is_contained:
+        if verdict is Verdict.CONTAINED:
             await self._workers.run_as_job(partial(kept_stores.release, store.folder))
         else:
             await self._workers.run_as_job(partial(kept_stores.mark_contradicted, store.folder))

@@ -23,7 +23,7 @@ from distinv.wire.keyring import Keyring
 from distinv.wire.seal import KeySeal
 
 KEYRING_FILE = "keyring"
-_LINE = re.compile(r"(?:(dropped) )?([0-9a-f]{64}|[0-9a-f]{8})")
+_LINE = re.compile(r"(?P<key>[0-9a-f]{64})|dropped (?P<fingerprint>[0-9a-f]{8})")
 
 
 @define
@@ -65,10 +65,13 @@ def open_keyring(data_dir: Path, given: bytes, log: Callable[[str], None]) -> Ke
         raise disk_failure(kept.path, error) from error
     for line in text.split("\n")[:-1]:
         match = _LINE.fullmatch(line)
-        if match is None or (match[1] is None) is (len(match[2]) == 8):
+        if match is None:
             kept.keys = []
             break
-        (kept.keys if match[1] is None else kept.dropped).append(bytes.fromhex(match[2]))
+        if match["key"]:
+            kept.keys.append(bytes.fromhex(match["key"]))
+        else:
+            kept.dropped.append(bytes.fromhex(match["fingerprint"]))
     # `keep` ends every line with a newline, so a file without a final one has been cut.
     if not kept.keys or not text.endswith("\n"):
         raise StorageError(

@@ -11,6 +11,7 @@ for a snapshot. As long as a store exists, the server keeps trying to read it.
 
 from __future__ import annotations
 
+from enum import Enum, auto
 from pathlib import Path
 
 from attrs import define
@@ -24,6 +25,15 @@ from distinv.server.engine import Engine
 
 _SKIPPED_ROUNDS_MAX = 360
 """Longest pause between two reads of a store. By default, this is one hour."""
+
+
+class Verdict(Enum):
+    """Whether the cluster's history has the last command of a kept store."""
+
+    CONTAINED = auto()
+    CONTRADICTED = auto()
+    UNDECIDED = auto()
+    """The server cannot tell yet, and must compare the store again later."""
 
 
 @define
@@ -54,25 +64,25 @@ class UncomparedStore:
             kept_stores.note_successful_read(self.folder)
             self.is_read = True
 
-    def is_contained_in(self, engine: Engine) -> bool | None:
-        """Return whether the server's store has the last command, or None if it cannot tell yet."""
+    def compare_with(self, engine: Engine) -> Verdict:
+        """Look for the last command in the server's current store."""
         if not self.is_read:
-            return None
+            return Verdict.UNDECIDED
         # A store without a trusted command has nothing that the cluster could lack.
         if self.last is None:
-            return True
+            return Verdict.CONTAINED
         machine = engine.machine
         assert isinstance(machine, StateMachine)
         # A store that is damaged, disputed or missing is no evidence of the cluster's history.
         if engine.node.is_suspect or not engine.node.has_store:
-            return None
+            return Verdict.UNDECIDED
         # A server with a lower seq may still be catching up. Log time never decreases, so a later
         # time settles it even if nothing more is sold.
         if machine.seq < self.last.seq and machine.time_us <= self.last.time_us:
-            return None
+            return Verdict.UNDECIDED
         try:
             history = HistoryAt(machine.last_record(self.last.seq), machine.horizon)
         except StoreDamaged as damage:
             engine.repair.on_damage(damage)
-            return None
-        return history.ends_with(self.last)
+            return Verdict.UNDECIDED
+        return Verdict.CONTAINED if history.ends_with(self.last) else Verdict.CONTRADICTED

@@ -15,7 +15,7 @@ from support.runtime.stopped_server_kit import Log, Syncs, names_in, tamper
 from distinv import StoreDamaged, calls
 from distinv.runtime.data_dir import kept_stores
 from distinv.runtime.data_dir.old_data import set_aside
-from distinv.runtime.data_dir.uncompared_stores import UncomparedStore
+from distinv.runtime.data_dir.uncompared_stores import UncomparedStore, Verdict
 from distinv.runtime.snapshots import STORE_FILE
 from distinv.server.peers.dissolving import Dissolved
 
@@ -186,34 +186,41 @@ def lost():
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("skus", "verdict"), [("A", None), ("AB", True), ("ABC", True), ("AC", False), ("ACB", False)]
+    ("skus", "verdict"),
+    [
+        ("A", Verdict.UNDECIDED),
+        ("AB", Verdict.CONTAINED),
+        ("ABC", Verdict.CONTAINED),
+        ("AC", Verdict.CONTRADICTED),
+        ("ACB", Verdict.CONTRADICTED),
+    ],
 )
 def test_archive_is_judged_once_the_store_has_reached_its_seq(lost, skus, verdict):
-    assert lost.is_contained_in(engine_with(*skus)) is verdict
+    assert lost.compare_with(engine_with(*skus)) is verdict
 
 
 def test_lost_command_is_noticed_in_a_quiet_shop(lost):
     cluster = Log(calls.put_item("A"))
     engine = Mock(machine=cluster.machine, node=engine_with().node)
     cluster.append()
-    assert lost.is_contained_in(engine) is None, "the next entry may have the same time"
+    assert lost.compare_with(engine) is Verdict.UNDECIDED, "the next entry may have the same time"
     cluster.append()
-    assert lost.is_contained_in(engine) is False
+    assert lost.compare_with(engine) is Verdict.CONTRADICTED
 
 
-def test_archive_without_commands_is_contained_in_any_history():
-    assert UncomparedStore(None, is_read=True).is_contained_in(engine_with()) is True
+def test_archive_without_commands_compare_with_any_history():
+    assert UncomparedStore(None, is_read=True).compare_with(engine_with()) is Verdict.CONTAINED
 
 
 @pytest.mark.parametrize("doubt", [{"is_suspect": True}, {"has_store": False}])
 def test_doubtful_store_judges_no_archive(lost, doubt):
     engine = engine_with(*"AB")
     vars(engine.node).update(doubt)
-    assert lost.is_contained_in(engine) is None
+    assert lost.compare_with(engine) is Verdict.UNDECIDED
 
 
 def test_damage_that_the_comparison_finds_starts_a_repair(lost):
     engine, damage = engine_with(*"AB"), StoreDamaged("a row is damaged")
     engine.machine.last_record = Mock(side_effect=damage)
-    assert lost.is_contained_in(engine) is None
+    assert lost.compare_with(engine) is Verdict.UNDECIDED
     engine.repair.on_damage.assert_called_once_with(damage)
