@@ -8,6 +8,7 @@ from __future__ import annotations
 import struct
 from array import array
 from collections.abc import Callable, Sequence
+from typing import NamedTuple
 
 from attrs import define, field
 
@@ -186,6 +187,12 @@ def _position_after(last: Position, entry: Entry) -> Position:
     raise InconsistentRecordError(f"entry {entry.index} does not follow entry {last.index}")
 
 
+class SegmentStart(NamedTuple):
+    segment: int
+    after_index: int
+    """Index of the last entry before that segment."""
+
+
 @define
 class JournalState:
     """The journal's state after a write. The log starts after `base` and ends at `last`."""
@@ -203,11 +210,10 @@ class JournalState:
     birth: BootstrapRecord = NO_BOOTSTRAP
     locations: DiskLocations = field(factory=DiskLocations)
     """Locations of the entries, starting with entry `origin.index + 1`."""
-    starts: list[tuple[int, int]] = field(factory=list)
+    starts: list[SegmentStart] = field(factory=list)
     """The segments at which recovery could start, oldest first. Older segments can be deleted.
 
-    Each item is (segment number, index of the last entry before that segment). Truncating the log
-    removes the items whose index is past the new end.
+    Truncating the log removes the items whose `after_index` is past the new end.
     """
 
     @classmethod
@@ -240,7 +246,7 @@ class JournalState:
 
     def begin(self, segment: int) -> None:
         """Note that later records will be stored in `segment`."""
-        self.starts.append((segment, self.last.index))
+        self.starts.append(SegmentStart(segment, self.last.index))
         self._forget_starts()
 
     def plan(
@@ -309,11 +315,11 @@ class JournalState:
         starts, end, base = self.starts, self.last.index, position_of(self.base).index
         # A truncation has removed the entry that this segment's opening continues from, so recovery
         # cannot start there any more.
-        while starts[-1][1] > end:
+        while starts[-1].after_index > end:
             starts.pop()
         # If the second segment starts after entry 100 and the base is at 100 or later, the first
         # holds only compacted entries. Without a base, every segment is kept.
-        while base and len(starts) > 1 and starts[1][1] <= base:
+        while base and len(starts) > 1 and starts[1].after_index <= base:
             del starts[0]
 
 
