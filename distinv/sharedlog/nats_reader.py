@@ -21,6 +21,7 @@ from distinv.sharedlog.api import Deliver, LogRecord
 from distinv.sharedlog.nats_connection import Connection
 
 _HEARTBEAT_NS = 500_000_000
+_HEARTBEAT_STATUS = "100"
 _SILENCE_S = 2.0
 """Time without a message (four heartbeats) after which the consumer is assumed to be lost."""
 _BEHIND_HEARTBEATS_MAX = 4
@@ -133,7 +134,8 @@ class NatsReader:
         if self._flow_control.fullmatch(flow_control):
             await self._connection.publish(flow_control)
             return
-        if headers.get("Status") != "100":  # The call below raises if the consumer is gone.
+        if headers.get("Status") != _HEARTBEAT_STATUS:
+            # This call raises if the consumer is gone.
             await self._connection.api(f"CONSUMER.INFO.{self._stream}.{self._name}")
             return
         # Any client can forge heartbeats, so they cause at most two checks per interval.

@@ -133,13 +133,14 @@ class Connection:
             raise LogUnavailable(
                 f"{self.host} did not respond after the login; a pooler may have no free connection"
             ) from None
-        if not self.read_only and result.get_value(0, 0) != b"off":
+        read_only, backend_pid, in_recovery = (result.get_value(0, column) for column in range(3))
+        if not self.read_only and read_only != b"off":
             raise LogUnavailable(f"{self.host}: session is read-only")
-        if not allow_standby and result.get_value(0, 2) != b"f":
+        if not allow_standby and in_recovery != b"f":
             raise LogUnavailable(
                 f"{self.host} is a standby and may be lagging; specify the primary instead"
             )
-        self.is_pooled = result.get_value(0, 1) != b"%d" % self._raw.backend_pid
+        self.is_pooled = backend_pid != b"%d" % self._raw.backend_pid
 
     async def query(self, statement: bytes, *values: bytes | int) -> list[Row]:
         """Run a statement, preparing it on first use. An `int` is sent as a bigint."""
