@@ -127,6 +127,7 @@ def _run_with_programs(session: nox.Session, *options: str) -> None:
     session.install(*FOR_TESTS, *DATA_LIBRARIES, "-r", "examples/oscar_shop/requirements.txt")
     programs = session.cache_dir.absolute() / "programs"
     session.env["PATH"] = f"{os.environ['PATH']}:{programs}/usr/bin:{programs}/usr/sbin"
+    session.env["DISTINV_NEEDS_HISTORY"] = "1"  # Otherwise, the tests of old releases can skip.
     session.run(".ci/install-programs", str(programs), external=True)
     options += ("-p", "no:faker", "-n", "auto", "--durations=20")
     session.run("python", "-m", "pytest", *options, *session.posargs)

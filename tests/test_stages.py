@@ -28,3 +28,20 @@ def test_one_failing_seed_fails_the_stage(monkeypatch, on_shared_log: bool) -> N
     stages = runpy.run_path(str(Path(__file__).parent.parent / "noxfile.py"))
     with pytest.raises(StageFailed):
         stages["_simulate"](MagicMock(run=run), 20)
+
+
+@pytest.mark.parametrize("stage", ["slow", "every_case"])
+def test_stage_fails_without_the_git_history(monkeypatch, tmp_path_factory, stage) -> None:
+    root = Path(__file__).parent.parent
+    nox = MagicMock(session=lambda function=None, **_: function or (lambda decorated: decorated))
+    monkeypatch.setitem(sys.modules, "nox", nox)
+    session = MagicMock(env={}, posargs=[])
+    runpy.run_path(str(root / "noxfile.py"))[stage](session)
+    extract = runpy.run_path(str(root / "tests/releases/released.py"))["extract"]
+
+    monkeypatch.delenv("DISTINV_NEEDS_HISTORY", raising=False)
+    with pytest.raises(pytest.skip.Exception):
+        extract("0000000", tmp_path_factory)
+    monkeypatch.setenv("DISTINV_NEEDS_HISTORY", session.env["DISTINV_NEEDS_HISTORY"])
+    with pytest.raises((pytest.fail.Exception, pytest.skip.Exception), match="use a full clone"):
+        extract("0000000", tmp_path_factory)

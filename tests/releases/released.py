@@ -31,7 +31,8 @@ REPOSITORY = os.environ.get("DISTINV_REPOSITORY", Path(__file__).parents[2])
 def extract(commit: str, directories: pytest.TempPathFactory) -> Path:
     """Return a directory with the package of a release, or skip the test.
 
-    Tests share the directory, so that each release is compiled only once.
+    Tests share the directory, so that each release is compiled only once. `.ci/run` sets
+    DISTINV_NEEDS_HISTORY, so that a shallow clone cannot pass without these tests.
     """
     directory = directories.getbasetemp() / commit
     if directory.exists():
@@ -40,7 +41,10 @@ def extract(commit: str, directories: pytest.TempPathFactory) -> Path:
     try:
         archive = subprocess.run(command, capture_output=True, check=True).stdout
     except (OSError, subprocess.CalledProcessError):
-        pytest.skip(f"commit {commit} is not in the git history")
+        problem = f"commit {commit} is not in the git history"
+        if os.environ.get("DISTINV_NEEDS_HISTORY"):
+            pytest.fail(f"{problem}; use a full clone, or run `git fetch --unshallow`")
+        pytest.skip(problem)
     directory.mkdir()
     subprocess.run(["tar", "-x", "-C", directory], input=archive, check=True)
     return directory
