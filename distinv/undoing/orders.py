@@ -13,9 +13,10 @@ from distinv.api.history.commands import PastCommand, PastEffect
 from distinv.api.till_references import is_of_till
 from distinv.files.booking.marks import sender_of
 from distinv.inventory.protocol.kinds import RESERVING, Kind
+from distinv.inventory.protocol.level_key import LevelKey
 from distinv.inventory.protocol.outcomes import CountState, ReservationRow, State
 from distinv.undoing.selection import Leftover, is_own
-from distinv.undoing.stock import Level, name_levels, name_overwrite
+from distinv.undoing.stock import name_levels, name_overwrite
 
 
 def has_owner(command: PastCommand) -> bool:
@@ -23,7 +24,7 @@ def has_owner(command: PastCommand) -> bool:
     return sender_of(command).writes_marks or bool(_advice_by_reference(command))
 
 
-def owner_advice(command: PastCommand, overwritten: set[Level]) -> str:
+def owner_advice(command: PastCommand, overwritten: set[LevelKey]) -> str:
     """Return the remedy for a command that has an owner.
 
     `overwritten` has the command's levels that a stock list or `set_on_hand` has replaced since.
@@ -32,7 +33,7 @@ def owner_advice(command: PastCommand, overwritten: set[Level]) -> str:
     if origin.writes_marks:  # A corrected file would take the undone orders for cancelled ones.
         marks = [origin.mark_of(effect.about, is_sale=True) for effect in command.operations]
         import_id = next((mark.import_id for mark in marks if mark.import_id), "ID")
-        levels = [Level(line.sku, line.location) for each in command.effects for line in each.lines]
+        levels = [(line.sku, line.location) for each in command.effects for line in each.lines]
         advice = (
             f"{name_levels(dict.fromkeys(levels))} stays, because it belongs to an import of "
             f"orders; run `distinv import --undo {shlex.quote(import_id)}`"
@@ -46,7 +47,7 @@ def owner_advice(command: PastCommand, overwritten: set[Level]) -> str:
     return f"if a person has entered it, {by_hand}. Otherwise, {advice}"
 
 
-def _with_recount(advice: str, overwritten: set[Level]) -> str:
+def _with_recount(advice: str, overwritten: set[LevelKey]) -> str:
     """Add a count if needed. The owner must correct its records, even if that moves the stock."""
     if not overwritten:
         return advice
@@ -122,7 +123,7 @@ class OrderHistory:
         stocktake = effect.stocktake
         if stocktake is None or stocktake.id in self._void_stocktakes:
             return ""
-        levels = [Level(line.sku, stocktake.location) for line in stocktake.lines]
+        levels = [(line.sku, stocktake.location) for line in stocktake.lines]
         subject = name_levels(levels) if levels else "its lines"
         return (
             f"its {effect.kind_name} in stocktake {stocktake.id} stays. Check {subject}: count "
@@ -131,8 +132,8 @@ class OrderHistory:
 
     def _reservation_reason(self, effect: PastEffect, reservation: ReservationRow) -> str:
         lines = (*reservation.lines, *reservation.fulfilled)
-        levels = dict.fromkeys(Level(sku, location) for sku, location, _quantity in lines)
-        levels.update(dict.fromkeys(Level(line.sku, line.location) for line in effect.lines))
+        levels = dict.fromkeys((sku, location) for sku, location, _quantity in lines)
+        levels.update(dict.fromkeys((line.sku, line.location) for line in effect.lines))
         name = f"reservation {reservation.id}"
         if reservation.reference:
             name += f" ({reservation.reference})"
