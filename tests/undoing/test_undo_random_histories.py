@@ -9,6 +9,7 @@ import os
 from collections import Counter
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
+from functools import cache
 from random import Random
 
 import pytest
@@ -23,6 +24,7 @@ SKUS = [f"SKU-{number}" for number in range(8)]
 NEW_SKUS = ["NEW-1", "NEW-2"]
 PLACES = ["main", "back"]
 STEPS = 30
+CASES = 30
 SEEDS_PER_CASE = 10
 
 
@@ -275,18 +277,33 @@ def check_history(seed, totals):
     twins.twin.close()
 
 
-@pytest.mark.parametrize("case", sweep(range(30), default=1))
+@cache
+def totals_of(seed):
+    """Check a history once per process, and return its figures."""
+    totals = Counter()
+    try:
+        check_history(seed, totals)
+    except Exception as error:
+        error.add_note(f"seed {seed}")
+        raise
+    return totals
+
+
+@pytest.mark.parametrize("case", sweep(range(CASES), default=1))
 def test_undo_gives_the_inventory_without_the_mistakes_or_names_the_item(case):
     first = case * SEEDS_PER_CASE
     seeds = os.environ.get("DISTINV_UNDO_SEEDS", f"{first}:{first + SEEDS_PER_CASE}")
-    totals = Counter()
-    for seed in range(*map(int, seeds.split(":"))):
-        try:
-            check_history(seed, totals)
-        except Exception as error:
-            error.add_note(f"seed {seed}")
-            raise
+    totals = sum(map(totals_of, range(*map(int, seeds.split(":")))), Counter())
     print(dict(totals))
-    # Naming every item, or predicting nothing, would also pass the checks above.
+    # Naming every item, or predicting nothing, would also pass `check_history`. Ten histories are
+    # too few for a tight bound, so the next test has that.
     assert totals["put right"] > totals["wrong"] / 3
     assert totals["predicted"] > totals["levels"] * 2 / 3
+
+
+@pytest.mark.slow
+@pytest.mark.extended
+def test_undo_puts_70_percent_of_the_wrong_items_right_over_all_seeds():
+    totals = sum(map(totals_of, range(CASES * SEEDS_PER_CASE)), Counter())
+    print(dict(totals))
+    assert totals["put right"] / totals["wrong"] >= 0.7
