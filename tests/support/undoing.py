@@ -1,4 +1,4 @@
-"""Run `distinv undo` on a store, and archive its history without a file."""
+"""Run `distinv undo` on a store, read its outcome, and archive the history without a file."""
 
 from __future__ import annotations
 
@@ -7,11 +7,39 @@ from distinv.api.backend import backend_of
 from distinv.api.blocking import run_now
 from distinv.inventory.protocol.commands import Archive
 from distinv.inventory.protocol.history import fingerprint
-from distinv.undoing.run import undo
+from distinv.undoing import run
+from distinv.undoing.selection import Selection
 
 
 def run_undo(store, selection, *, is_listing=False):
-    return run_now(undo(backend_of(store), selection, is_listing=is_listing))
+    return run_now(run.undo(backend_of(store), selection, is_listing=is_listing))
+
+
+def undo(shop, *seqs, **options):
+    return run_undo(shop, Selection(frozenset(seqs)), **options)
+
+
+def results(outcome):
+    return [result for _command, result in outcome.commands]
+
+
+def reasons(outcome):
+    return " ".join(leftover.reason for leftover in outcome.leftovers)
+
+
+def before_command(shop, monkeypatch, number, action):
+    """Call `action` just before the undo sends its command with this number."""
+    backend = backend_of(shop)
+    send = backend.send
+    sent = []
+
+    async def send_later(call, timeout):
+        sent.append(call)
+        if len(sent) == number:
+            action()
+        return await send(call, timeout)
+
+    monkeypatch.setattr(backend, "send", send_later)
 
 
 def archive_all(store):
