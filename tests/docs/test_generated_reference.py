@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import builtins
 import inspect
 import re
 
@@ -59,6 +60,14 @@ def test_methods_show_their_own_parameters_and_link_to_the_common_options() -> N
         assert shown == list(inspect.signature(builder).parameters), name
         assert builder.__doc__.splitlines()[0] in text
         assert re.search(r"\(#(command|read)options\)", text), name
+
+
+def test_errors_and_the_types_of_fields_link_to_their_entries() -> None:
+    assert "- [`InsufficientStock`](#insufficientstock): " in API
+    assert "- `levels` (`tuple[`[`Level`](#level)`, ...]`)" in API
+    raised = "".join(re.findall(r"\*\*Raises\*\*\n\n((?:- .*\n)+)", API))
+    unlinked = set(re.findall(r"^- `([A-Z]\w+)`", raised, re.MULTILINE))
+    assert unlinked <= set(dir(builtins))
 
 
 def test_api_reference_shows_no_internals_or_unconverted_markup() -> None:
