@@ -15,6 +15,7 @@ from distinv.inventory.apply.transaction import (
     OperationRejected,
     Transaction,
     applies,
+    removal_shifts,
     shortage_rejection,
     shortages,
 )
@@ -34,8 +35,7 @@ _NAMED_LOCATIONS = 8
 def _ship_from(transaction: Transaction, operation: ShipFrom) -> None:
     recorder = MovementRecorder.of(transaction, operation.about)
     taken = _allocate(transaction, operation, recorder)
-    shifts = [(cell, -quantity, 0, 0) for cell, quantity in taken.items()]
-    recorder.record(operation.kind, operation.about, shifts)
+    recorder.record(operation.kind, operation.about, removal_shifts(taken.items()))
 
 
 @applies(ReserveFrom)

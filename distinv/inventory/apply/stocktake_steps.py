@@ -16,6 +16,7 @@ from distinv.inventory.apply.amounts import Amounts
 from distinv.inventory.apply.holds import release
 from distinv.inventory.apply.timeline import Count
 from distinv.inventory.apply.transaction import (
+    WEIGHT_FACTOR,
     OperationRejected,
     Transaction,
     check_overflow,
@@ -160,7 +161,7 @@ def free_missing_units(
     lacking = {(row.sku, row.location): row.requested - row.available for row in short}
     holds = _newest_holds(transaction, lacking)
     released_lines = sum([len(hold.lines) for hold in holds])
-    if transaction.weight + released_lines > 4 * transaction.limits.lines_per_command:
+    if transaction.weight + released_lines > WEIGHT_FACTOR * transaction.limits.lines_per_command:
         raise OperationRejected(Reason.RELEASES_TOO_MUCH, released_lines)
     for hold in holds:
         release(transaction, hold, operation.about)
