@@ -4,13 +4,14 @@ from contextlib import closing
 from unittest.mock import patch
 
 import pytest
-from support.inventory.history_kit import IMPOSSIBLE, History, receive
+from support.inventory.history_kit import IMPOSSIBLE, History, overwrite, receive
 
 from distinv import UnknownCount, UnknownReservation, calls
 from distinv.api import query_builders
 from distinv.api.calls import together
 from distinv.config import MILLISECOND
 from distinv.inventory.apply.machine import StateMachine
+from distinv.inventory.database.opening import StagingTable, balance_key
 from distinv.inventory.database.table import Table
 from distinv.inventory.protocol.commands import Archive
 from distinv.inventory.protocol.history import fingerprint
@@ -207,3 +208,88 @@ def test_larger_command_does_not_rewrite_the_stage_more_often():
         last = shop.run(calls.receive(dict.fromkeys(skus, 1)))
         counts.append(len(archive_and_remove(shop, last, step_lines=2)))
     assert counts[0] == counts[1]
+
+
+def test_archive_of_history_that_is_already_archived_leaves_the_horizon_alone():
+    shop = History()
+    earlier = shop.archiving(1)
+    archive_and_remove(shop, shop.delivery)
+    horizon = shop.machine.horizon
+    shop.run(earlier)
+    assert shop.machine.horizon == horizon
+
+
+def test_archive_is_rejected_if_its_file_lacks_the_oldest_commands():
+    shop = History()
+    right = fingerprint(shop.record(shop.delivery))
+    call = together((Archive(shop.delivery, right, after_seq=1),), None)
+    assert shop.rejection(call) == Reason.OTHER_HISTORY
+
+
+def test_partial_reversal_is_removed_with_its_command():
+    shop = History()
+    archive_and_remove(shop, shop.run(calls.reverse(shop.delivery, {"MUG": 1})))
+    assert shop.machine.problems() == []
+    assert list(shop.machine._database.partial_reversals.scan()) == []
+
+
+def test_large_command_does_not_share_a_step_with_smaller_ones():
+    shop = History(5)
+    skus = shop.put_items(12)
+    archive_and_remove(shop, shop.machine.seq)
+    small = shop.run(receive(1))
+    large = shop.run(calls.receive(dict.fromkeys(skus, 1)))
+    assert archive_and_remove(shop, large, step_lines=10) == [small, small, large, large, large]
+
+
+def staged_keys(shop):
+    """Run the removal, and return the balances for which it last opened the stage."""
+    with patch.object(StagingTable, "open", autospec=True, side_effect=StagingTable.open) as opened:
+        steps(shop)
+    assert shop.machine.problems() == []
+    return opened.call_args.args[1]
+
+
+def test_stage_has_the_balances_of_reorder_points_and_reservations():
+    shop = History(5)
+    both = shop.run(calls.set_thresholds("MUG", reorder_point=1), calls.reserve({"MUG": 1}))
+    shop.run(shop.archiving(both, step_lines=1))
+    assert staged_keys(shop) == [
+        balance_key("thresholds", "MUG"),
+        balance_key("levels", ("MUG", "main")),
+        balance_key("reservations", 1),
+    ]
+
+
+def test_stage_has_the_last_count_of_a_stocktake_line_that_has_no_ledger_line():
+    shop = History(3)  # This protocol books nothing for a superseded line.
+    stocktake = shop.stocktake(7, CUP=1)
+    shop.run(overwrite(2, sku="CUP"))
+    applied = shop.run(calls.apply_count(stocktake))
+    shop.configure(5)
+    archive_and_remove(shop, applied - 1)
+    shop.run(shop.archiving(applied, step_lines=1))
+    assert staged_keys(shop) == [
+        balance_key("levels", ("MUG", "main")),
+        balance_key("last_counts", ("CUP", "main")),
+        balance_key("last_counts", ("MUG", "main")),
+    ]
+
+
+def test_removal_across_a_salvage_adds_nothing_to_the_balances_twice(tmp_path):
+    shop = History(5, tmp_path / "store")
+    lost = shop.run(receive(1))
+    shop.run(receive(2))
+    shop.salvage(f"DELETE FROM ledger WHERE seq = {lost}")
+    with closing(shop.machine):
+        archive_and_remove(shop, shop.run(receive(4)))
+        assert (shop.mugs(), shop.machine.problems()) == (17, [])
+
+
+def test_removal_ends_if_a_salvage_has_left_it_nothing_to_do(tmp_path):
+    shop = History(5, tmp_path / "store")
+    shop.run(shop.archiving(1, step_lines=1))
+    step(shop)  # This removes the command, but leaves its balances in the stage.
+    shop.salvage(f"DELETE FROM ledger WHERE seq = {shop.delivery}")
+    with closing(shop.machine):
+        assert (steps(shop), shop.machine.problems()) == ([1], [])

@@ -2,9 +2,14 @@
 
 import pytest
 from support.inventory.history_kit import History, count, receive, reverse, sell
+from support.inventory.inventory_kit import outcome
+from support.inventory.till_log import TillLog
 
 from distinv import calls
+from distinv.api import query_builders as queries
+from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol.rejections import Reason
+from distinv.runtime.maintenance.salvage import salvage
 
 
 @pytest.fixture
@@ -57,3 +62,18 @@ def test_archive_across_a_salvage_replays_only_what_followed_it(shop):
     shop.run(shop.archiving(shop.run(sell(1))))
     shop.run(sell(1))
     assert (shop.machine.due_us, shop.mugs(), shop.machine.problems()) == (None, 7, [])
+
+
+def test_retry_of_a_lost_command_is_rejected_and_not_booked_again(tmp_path):
+    sale = calls.ship({"A": 1}, idempotency_key="key")
+    with TillLog(tmp_path / "store") as log:
+        log.stock(A=5)
+        lost = log.run(sale).seq
+        log.stock(B=5)
+        log.machine.close()
+        log.tamper(lose(lost))
+        salvage(tmp_path / "store", tmp_path / "salvaged")
+        log.machine = StateMachine(str(tmp_path / "salvaged"))
+        (applied,) = log.append(log.numbered(sale))
+        assert outcome(applied).reason == Reason.KEY_OF_LOST_COMMAND
+        assert log.read(queries.available("A")) == 4
