@@ -43,7 +43,7 @@ COMMANDS = [name for name in calls.BUILDERS if name not in ("execute", "set_reor
 """`set_thresholds` covers `set_reorder_point`, which it calls."""
 ROUTES = {each.name: each for each in OPERATIONS}
 LOCATIONS = ["main", "back", "hidden"]
-MANUAL = Path(__file__).parents[2] / "docs" / "use/inventory.md"
+MANUAL = Path(__file__).parents[2] / "docs" / "reference/commands.md"
 
 every_command = pytest.mark.parametrize("name", COMMANDS)
 

@@ -63,7 +63,7 @@ def _tags() -> Iterator[tuple[str, ...]]:
 
 
 TABLES = {
-    "use/inventory.md": (("Command", "Right", "Route", "Across partitions"), _rights),
+    "reference/commands.md": (("Command", "Right", "Route", "Across partitions"), _rights),
     "extend/protocol.md": (("Tag", "Operation", "Protocol", "Methods"), _tags),
 }
 

@@ -27,7 +27,7 @@ from distinv.wire.keyring import make_credential
 
 pytestmark = [pytest.mark.anyio, pytest.mark.slow]
 
-MANUAL = Path(__file__).parents[3] / "docs/use/http.md"
+EXAMPLE = Path(__file__).parents[3] / "examples/http_till.py"
 KEY = new_key()
 
 
@@ -56,7 +56,7 @@ class Clock:
 
 
 class HttpTill:
-    """Runs the code of the manual."""
+    """Runs the example that the manual describes."""
 
     def __init__(self, time):
         self.time = time
@@ -64,8 +64,7 @@ class HttpTill:
         self.app = None
         self.rights = ["read", "sell"]
         self._guide = {}
-        section = MANUAL.read_text("utf-8").partition("## A till\n")[2]
-        exec(section.partition("```python")[2].partition("```")[0], self._guide)
+        exec(EXAMPLE.read_text("utf-8"), self._guide)
         self._guide["datetime"] = time
 
     def sell(self, **lines):
