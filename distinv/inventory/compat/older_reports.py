@@ -100,6 +100,8 @@ class _Report:
                 overwritten_us = self.overwritten_us.get((line.sku, line.location))
                 if overwritten_us is None:
                     continue
+                # The client also misdates a shortfall that a count has ended since the archive.
+                # `_may_misdate` cannot find that one, because it is no longer open.
                 if starts_at_archive and (line.shortfall or effect.kind == Kind.SHORTFALL):
                     self.may_be_wrong = True
                 # A sale at 9:59 is entered at 10:01, after a count at 10:00 that contains it. The
