@@ -104,5 +104,6 @@ async def test_docs_alerts_and_dashboard_all_match_the_exported_metrics():
     def named_in(path):
         return set(re.findall(r"(distinv_\w+?)(?:_bucket)?\b", path.read_text("utf-8")))
 
-    assert named_in(ROOT / "docs" / "run/monitoring.md") == exported
+    assert named_in(ROOT / "docs" / "reference/metrics.md") == exported
+    assert named_in(ROOT / "docs" / "run/monitoring.md") <= exported
     assert named_in(DEPLOY / "alerts.yaml") | named_in(DEPLOY / "dashboard.json") <= exported
