@@ -55,6 +55,8 @@ class Server:
     """Earliest time at which another discovery request may be sent to `reported_address`."""
     heard_at: int | None = None
     """Time when the server was last known to be alive."""
+    linked_at: int | None = field(default=None, kw_only=True)
+    """Time of the last handshake with the server."""
     beacon_at: int = 0
     """Time of the last beacon from `source_address`, or of the last attempt to move the link."""
     explored_at: int | None = None
@@ -86,6 +88,9 @@ class Server:
 
     def seen_since(self, time: int) -> bool:
         return self.heard_at is not None and self.heard_at >= time
+
+    def linked_since(self, time: int) -> bool:
+        return self.linked_at is not None and self.linked_at >= time
 
     def set_time_without_leader(self, no_quorum_us: int, now: int) -> None:
         """Record a report of how long the server has had no leader (0 if it has one)."""

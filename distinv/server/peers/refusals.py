@@ -4,8 +4,8 @@ Behind NAT or a rejecting firewall, a probe gets "port unreachable" although the
 A process ends only once, so a peer that is still there to be probed on a later occasion has shown
 that its refusals mean nothing.
 
-Invariant: a server takes each process of a peer for dead during one period at most. This affects
-only speed, because the timeout for a silent leader still applies.
+Invariant: a server takes each process to which it is linked for dead during one period at most.
+This affects only speed, because the timeout for a silent leader still applies.
 """
 
 from __future__ import annotations
@@ -15,6 +15,9 @@ from typing import NamedTuple
 from distinv.config import Timing
 from distinv.entry import NodeId
 from distinv.wire.endpoint import Endpoint
+
+_PEERS_MAX = 64
+"""Only leaders are probed, so the oldest of so many entries is of a server that has left."""
 
 
 class _Refusal(NamedTuple):
@@ -31,12 +34,14 @@ class Refusals:
         """The first refusal of each peer's current process."""
 
     def record(self, peer: NodeId, now: int) -> None:
-        boot_of = self._endpoint.boot_of
-        self._first = {
-            node: first for node, first in self._first.items() if first.boot == boot_of(node)
-        }
-        if boot := boot_of(peer):  # Without a link, the process is unknown.
-            self._first.setdefault(peer, _Refusal(boot, now))
+        boot = self._endpoint.boot_of(peer)
+        first = self._first.get(peer)
+        if not boot:  # Without a link, the process is unknown, and may be a new one.
+            self._first.pop(peer, None)
+        elif first is None or first.boot != boot:
+            self._first[peer] = _Refusal(boot, now)
+        if len(self._first) > _PEERS_MAX:
+            del self._first[next(iter(self._first))]
 
     def are_credible(self, peer: NodeId, now: int) -> bool:
         first = self._first.get(peer)
