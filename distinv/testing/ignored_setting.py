@@ -53,6 +53,8 @@ class IgnoredSettingGuard:
         if ignored is None:
             return None
         used = self._config.inipath or f"a new pytest.ini in {self._config.rootpath}"
+        if ignored == used:
+            used = "its section [pytest]"
         return (
             f"pytest ignores distinv_stand_in in {ignored}, so these tests could reach real "
             f"servers. Add the setting to {used}, or pass `-o distinv_stand_in=true`"
@@ -87,6 +89,9 @@ def _pytest_options(path: Path) -> dict[str, Any] | None:
             return dict(tomllib.loads(text)["pytest"])
         parser = configparser.RawConfigParser(strict=False)
         parser.read_string(text)
+        if path.name in _OWN_FILES:
+            # pytest ignores the section `[tool.pytest.ini_options]` here, if it was copied in.
+            return {name: value for section in parser.values() for name, value in section.items()}
         return dict(parser["tool:pytest" if path.name == "setup.cfg" else "pytest"])
     except KeyError:
         return {} if path.name in _OWN_FILES else None  # pytest uses its own files even if empty.

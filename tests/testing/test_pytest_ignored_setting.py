@@ -21,6 +21,7 @@ SHADOWED = {**SETTING, "shop/pytest.ini": EMPTY}
 REFUSED = {
     "pytest.ini": (SHADOWED, "shop", ""),
     "pytest.ini among the tests": ({**SETTING, "shop/tests/pytest.ini": ""}, "shop", "tests"),
+    "wrong section": ({"shop/pytest.ini": TOML}, "shop", ""),
     "one test": (SHADOWED, ".", "shop/tests/test_it.py::test"),
     "higher folder": (SETTING, ".", ""),
     "no conftest": (SETTING, ".", "--noconftest"),
