@@ -15,6 +15,16 @@ ROOT = Path(__file__).parent
 PYTHONS = nox.project.python_versions(nox.project.load_toml(ROOT / "pyproject.toml"))
 FOR_TESTS = ("-e", ".[test]", "pip")  # A test installs a plugin, and uv's environments lack pip.
 DATA_LIBRARIES = ("pandas", "polars", "cattrs", "orjson")  # Only slow tests need them.
+COVERING_TESTS = (
+    *("core", "wire", "transcripts", "election", "multicast"),
+    *("inventory", "operations", "undoing"),
+)
+"""The folders whose quick tests must cover the packages in pyproject.toml's `source_pkgs`."""
+RANDOM_TESTS = (
+    "core/test_random_faults.py",
+    "core/membership/test_bootstrap_schedules.py",
+    "undoing/test_undo_random_histories.py",
+)
 SEEDS = 20
 FULL_SEEDS = 200
 
@@ -42,14 +52,13 @@ def docs(session: nox.Session) -> None:
 
 @nox.session(tags=["full"])
 def coverage(session: nox.Session) -> None:
-    """Check that the tests of the core and the wire cover every branch."""
+    """Check that the tests of the packages that decide the stock cover every branch."""
     session.install(*FOR_TESTS)
-    paths = ["tests/core", "tests/wire", "tests/transcripts"]
+    paths = [f"tests/{name}" for name in COVERING_TESTS]
     # No branch may depend on the random tests, or on the commit's sample.
-    random_tests = ["test_random_faults.py", "membership/test_bootstrap_schedules.py"]
-    ignored = [f"--ignore=tests/core/{name}" for name in random_tests]
-    quick_tests = ["-m", "not slow", "--sample=all"]
-    session.run("coverage", "run", "-m", "pytest", *quick_tests, *paths, *ignored)
+    ignored = [f"--ignore=tests/{name}" for name in RANDOM_TESTS]
+    fixed_tests = ["-m", "not slow and not hypothesis", "--sample=all"]
+    session.run("coverage", "run", "-m", "pytest", *fixed_tests, *paths, *ignored)
     session.run("coverage", "report", "--fail-under=100", "--skip-covered")
 
 
