@@ -36,7 +36,7 @@ class FollowerProgress:
     verified_at: int = 0
     """Time at which `verified` last increased."""
     sent: int = 0
-    """Last index sent during catch-up."""
+    """Index after which the current chunk of a catch-up begins."""
     covered: int = 0
     """Last index of the most recent resend that caught the follower up in a single message."""
     in_ballot: bool = False

@@ -64,7 +64,7 @@ def test_methods_show_their_own_parameters_and_link_to_the_common_options() -> N
 
 def test_errors_and_the_types_of_fields_link_to_their_entries() -> None:
     assert "- [`InsufficientStock`](#insufficientstock): " in API
-    assert "- `levels` (`tuple[`[`Level`](#level)`, ...]`)" in API
+    assert "- `levels` (`tuple[`[`Level`](#level-1)`, ...]`)" in API
     raised = "".join(re.findall(r"\*\*Raises\*\*\n\n((?:- .*\n)+)", API))
     unlinked = set(re.findall(r"^- `([A-Z]\w+)`", raised, re.MULTILINE))
     assert unlinked <= set(dir(builtins))
