@@ -249,7 +249,7 @@ class PostgresqlLog:
         keep = False
         try:
             yield connection
-            # An exception or a cancellation skips this line, as the connection is then unusable.
+            # An exception or a cancellation skips this line, as a query may then be unfinished.
             keep = not self._closed and len(self._idle) < _IDLE_CONNECTIONS_MAX
         except (ConfigError, LogUnavailable) as error:
             raise self._failed(connection, error) from None

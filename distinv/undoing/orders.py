@@ -143,7 +143,8 @@ class OrderHistory:
                 f"{name} stays, because seq {self._used_by[reservation.id]} has used it since. "
                 "If the order is not real, select that seq too"
             )
-        # All steps of this reservation are mistakes, and the run releases it if it is still open.
+        # A mistake has created this reservation, and other commands have at most released it. The
+        # run releases it if it is still open.
         if reservation.id in self._mistaken and reservation.id not in self._used_by:
             return ""
         # The reservation has ended, or has shipped a part. The correction of a shipment puts the

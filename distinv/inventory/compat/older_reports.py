@@ -124,7 +124,7 @@ class _Arrival:
         if not self.may_be_in_report:
             return False
         # A report ends with the latest seq and then all levels (step 4). Any other query after the
-        # latest seq shows that the client is not in one.
+        # latest seq shows that the client is not finishing a report that it began elsewhere.
         if self.last_query == _LATEST_SEQ:
             self.may_be_in_report = False
             return query == _ALL_LEVELS and (self.has_new_rows or _may_misdate(tables, ()))
