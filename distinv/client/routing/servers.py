@@ -56,7 +56,7 @@ class Server:
     heard_at: int | None = None
     """Time when the server was last known to be alive."""
     linked_at: int | None = field(default=None, kw_only=True)
-    """Time of the last handshake with the server."""
+    """Time at which the server last completed a handshake, or moved."""
     beacon_at: int = 0
     """Time of the last beacon from `source_address`, or of the last attempt to move the link."""
     explored_at: int | None = None
