@@ -23,8 +23,9 @@ def announces_body(headers: Headers) -> bool:
     return "transfer-encoding" in headers or headers.get("content-length", "0") != "0"
 
 
-async def read_body(receive: Receive, headers: Headers, bytes_max: int = BODY_BYTES_MAX) -> bytes:
+async def read_body(receive: Receive, headers: Headers, bytes_max: int | None = None) -> bytes:
     """Read a JSON or form body. Raises RequestError or ClientDisconnect."""
+    bytes_max = bytes_max or BODY_BYTES_MAX
     parts: list[bytes] = []
 
     async def keep(part: bytes) -> None:

@@ -12,7 +12,14 @@ import pytest
 
 from distinv.credentials import make_claims, write_credential
 from distinv.errors import ConfigError
-from distinv.wire.key_file import content_or_path, fingerprint_of, load_key, load_secret, new_key
+from distinv.wire.key_file import (
+    anchored,
+    content_or_path,
+    fingerprint_of,
+    load_key,
+    load_secret,
+    new_key,
+)
 from distinv.wire.keyring import make_credential
 
 KEY = bytes(range(32))
@@ -152,3 +159,14 @@ def test_name_that_may_be_a_damaged_key_is_not_repeated(name: str) -> None:
     with pytest.raises(ConfigError, match="not shown") as raised:
         load_key(name)
     assert name not in str(raised.value)
+
+
+def test_anchored_changes_only_the_relative_path_of_an_existing_file(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    path = written(tmp_path, KEY)
+    monkeypatch.chdir(tmp_path)
+    assert os.path.isabs(anchored("shop.key"))
+    assert path.samefile(anchored(Path("shop.key")))
+    for unchanged in path, "missing.key", KEY, None:
+        assert anchored(unchanged) is unchanged

@@ -144,6 +144,8 @@ def test_page_without_a_key_listens_only_on_loopback(
     distinv, tmp_path, monkeypatch, address, options
 ):
     monkeypatch.setattr(web, "listen", pytest.fail)
+    # The server's log handler would outlive this test's captured output.
+    monkeypatch.setattr("distinv.cli.serving.serve.set_up_log", lambda _: None)
     data = tmp_path / "shop"
     ran = distinv("serve", "--cluster=shop", f"--data={data}", "--web", address, *options)
     assert ran.status == 2
