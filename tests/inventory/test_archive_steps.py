@@ -114,6 +114,7 @@ def test_store_is_whole_and_can_restart_between_the_steps_of_a_large_command(tmp
         assert shop.machine.problems() == []
         assert shop.read(past).items == expected
     assert shop.machine.due_us is None
+    shop.machine.close()
 
 
 @pytest.mark.slow
@@ -138,6 +139,7 @@ def test_removal_finishes_after_a_salvage_in_the_middle_of_a_command(tmp_path, t
     shop.salvage(f"DELETE FROM ledger WHERE seq = {last + 1}")
     assert steps(shop)[-1] == last
     assert shop.machine.problems() == []
+    shop.machine.close()
 
 
 def test_very_first_command_can_be_divided():
