@@ -170,7 +170,7 @@ class Announcer:
         # that uses this id.
         if incoming.peer == self._node.self_id:
             return False
-        # If the sender's cluster has been dissolved, the sender is told so, and is not a peer.
+        # If the sender's cluster has been dissolved, the sender is notified, and is not a peer.
         if self._dissolving.on_beacon(incoming, beacon, now):
             return False
         if own_id and beacon.cluster_id:  # Both servers belong to a cluster.
