@@ -68,6 +68,13 @@ def _advice_by_reference(command: PastCommand) -> str:
     return ""
 
 
+def _creates_reservation(command: PastCommand, effect: PastEffect) -> bool:
+    if effect.kind not in RESERVING or effect.reservation is None:
+        return False
+    # An operation of a later release that changes a held reservation also appears as `RESERVE`.
+    return effect.reservation.created_us == command.time_us
+
+
 class OrderHistory:
     """The reservations and stocktakes that selected commands have touched."""
 
@@ -90,7 +97,7 @@ class OrderHistory:
                     self._void_stocktakes.add(stocktake.id)
             if (reservation := effect.reservation) is None:
                 continue
-            if is_selected and effect.kind in RESERVING:
+            if is_selected and _creates_reservation(command, effect):
                 self._mistaken.add(reservation.id)
             # If a real command has used a mistaken reservation, for example by committing it after
             # a payment, the order may be real and must stay. A release is no sign of that.
@@ -105,21 +112,21 @@ class OrderHistory:
         return [
             effect.reservation.id
             for effect in command.operations
-            if effect.kind in RESERVING
+            if _creates_reservation(command, effect)
             and effect.reservation is not None
             and effect.reservation.id not in self._used_by
         ]
 
     def leftovers(self, command: PastCommand) -> Iterator[Leftover]:
         for effect in command.operations:
-            if reason := self._reason(effect):
+            if reason := self._reason(command, effect):
                 yield Leftover(command.seq, reason)
 
-    def _reason(self, effect: PastEffect) -> str:
+    def _reason(self, command: PastCommand, effect: PastEffect) -> str:
         if effect.kind == Kind.ARCHIVE:
             return "archived history cannot be put back; keep the archive's file"
         if (reservation := effect.reservation) is not None:
-            return self._reservation_reason(effect, reservation)
+            return self._reservation_reason(command, effect, reservation)
         stocktake = effect.stocktake
         if stocktake is None or stocktake.id in self._void_stocktakes:
             return ""
@@ -130,7 +137,9 @@ class OrderHistory:
             "again, discard the stocktake, or undo the command that has applied it"
         )
 
-    def _reservation_reason(self, effect: PastEffect, reservation: ReservationRow) -> str:
+    def _reservation_reason(
+        self, command: PastCommand, effect: PastEffect, reservation: ReservationRow
+    ) -> str:
         lines = (*reservation.lines, *reservation.fulfilled)
         levels = dict.fromkeys((sku, location) for sku, location, _quantity in lines)
         levels.update(dict.fromkeys((line.sku, line.location) for line in effect.lines))
@@ -138,7 +147,7 @@ class OrderHistory:
         if reservation.reference:
             name += f" ({reservation.reference})"
         name += f" on {name_levels(levels)}"
-        if reservation.id in self._used_by and effect.kind in RESERVING:
+        if reservation.id in self._used_by and _creates_reservation(command, effect):
             return (
                 f"{name} stays, because seq {self._used_by[reservation.id]} has used it since. "
                 "If the order is not real, select that seq too"

@@ -11,6 +11,7 @@ from distinv.api.blocking import run_now
 from distinv.api.history.reading import commands_after
 from distinv.api.till_references import reference_of
 from distinv.files.booking.marks import ORDER_KEY
+from distinv.inventory.protocol.history import KIND_NAMES, Kind
 from distinv.undoing.orders import OrderHistory
 
 
@@ -49,6 +50,19 @@ def test_undo_names_a_real_reservation_that_a_mistake_has_changed(shop, mistake,
     name = f"reservation {number} (order 7) on the stock of 'MUG' at 'main'"
     assert f"{name} {remedy}" in reasons(outcome)
     assert shop.level("MUG").on_hand == 20
+
+
+def test_undo_keeps_a_real_reservation_that_an_operation_of_a_later_release_has_changed(
+    shop, clock, monkeypatch
+):
+    number = shop.reserve({"MUG": 2}, reference="order 7").id
+    clock.advance(seconds=1)
+    mistake = shop.amend(number, {"MUG": 3}).version
+    monkeypatch.delitem(KIND_NAMES, Kind.AMEND)
+    outcome = undo(shop, mistake)
+    assert shop.get_reservation(number).state == "held"
+    assert results(outcome) == ["left"]
+    assert "stays. Amend or release it" in reasons(outcome)
 
 
 def test_order_history_keeps_nothing_of_reservations_that_no_mistake_has_created(shop):
