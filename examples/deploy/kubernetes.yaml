@@ -58,7 +58,7 @@ spec:
             defaultMode: 288  # 0440
       containers:
         - name: distinv
-          image: distinv:1.0.0
+          image: distinv:1.1.0
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -142,7 +142,7 @@ spec:
             defaultMode: 288  # 0440
       containers:
         - name: distinv
-          image: distinv:1.0.0
+          image: distinv:1.1.0
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
