@@ -208,7 +208,7 @@ def test_lost_command_is_noticed_in_a_quiet_shop(lost):
     assert lost.compare_with(engine) is Verdict.CONTRADICTED
 
 
-def test_archive_without_commands_compare_with_any_history():
+def test_archive_without_commands_is_contained_in_any_history():
     assert UncomparedStore(None, is_read=True).compare_with(engine_with()) is Verdict.CONTAINED
 
 
