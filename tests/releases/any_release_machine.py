@@ -1,11 +1,13 @@
-"""A script for any release on the path, which applies logs and prints what it stores.
+"""A script for any release on the path, which applies logs and prints a digest of what it stores.
 
-It reads a list of logs from standard input, and writes one list of observations for each.
+It reads a list of logs from standard input, and prints one line for each.
 """
 
 from __future__ import annotations
 
 import sys
+from contextlib import closing
+from hashlib import sha256
 
 import msgspec
 
@@ -16,17 +18,22 @@ TABLES = ("ledger", "expiries", "reservations", "counts", "items", "levels", "se
 
 
 def observe(entries: list[Entry]) -> list[object]:
-    machine = StateMachine()
-    seen: list[object] = []
-    for entry in entries:
-        machine.apply(entry)
-        seen.append([entry.index, machine.state_digest()])
-    has_opening = hasattr(machine, "horizon") and machine.horizon.has_opening
-    for table in (*TABLES, "opening") if has_opening else TABLES:
-        seen += [[table, *row] for row in machine._database.execute(f"SELECT * FROM {table}")]
-    return [*seen, machine.problems()]
+    """Return the state digest after each entry, and the final rows of the main tables."""
+    with closing(StateMachine()) as machine:
+        seen: list[object] = []
+        for entry in entries:
+            machine.apply(entry)
+            seen.append([entry.index, machine.state_digest()])
+        has_opening = hasattr(machine, "horizon") and machine.horizon.has_opening
+        for table in (*TABLES, "opening") if has_opening else TABLES:
+            seen += [[table, *row] for row in machine._database.execute(f"SELECT * FROM {table}")]
+        return [*seen, machine.problems()]
+
+
+def digest_of(entries: list[Entry]) -> str:
+    return sha256(msgspec.msgpack.encode(observe(entries))).hexdigest()[:32]
 
 
 if __name__ == "__main__":
-    logs = msgspec.msgpack.decode(sys.stdin.buffer.read(), type=list[list[Entry]])
-    sys.stdout.buffer.write(msgspec.msgpack.encode(list(map(observe, logs))))
+    for log in msgspec.msgpack.decode(sys.stdin.buffer.read(), type=list[list[Entry]]):
+        print(digest_of(log))

@@ -33,6 +33,7 @@ UPGRADES = (
     ("0.9", "today", "today", "today"),
     ("0.10", "today", "today", "today"),
     ("1.0", "today", "today", "today"),
+    ("1.1", "today", "today", "today"),
     ("0.3", "0.4", "today", "today"),
 )
 """The version that runs each night."""
@@ -60,6 +61,7 @@ def importers(tmp_path_factory):
         "0.9": extract(RELEASES[9], tmp_path_factory),
         "0.10": extract(LATER_RELEASES["0.10"], tmp_path_factory),
         "1.0": extract(LATER_RELEASES["1.0"], tmp_path_factory),
+        "1.1": extract(LATER_RELEASES["1.1"], tmp_path_factory),
         "today": Path(distinv.__file__).parents[1],
     }
     with ExitStack() as stack:
@@ -97,7 +99,7 @@ def test_nightly_job_that_was_right_stays_right(importers, make_job, usual_seeds
     broken = []
     for job in map(make_job, seeds):
         right_on = []
-        for release in "0.3", "0.4", "0.5", "0.6", "0.7", "0.8", "0.9", "0.10", "1.0":
+        for release in "0.3", "0.4", "0.5", "0.6", "0.7", "0.8", "0.9", "0.10", "1.0", "1.1":
             if first_failure(job, [release] * len(job.nights), importers) is None:
                 right_on.append(release)
         counts.update(right_on)

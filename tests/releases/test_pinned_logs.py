@@ -1,0 +1,96 @@
+"""A log of any released protocol gives the stock and the bytes that its release stored.
+
+A server may meet such entries at any time: in its own journal, from its leader or in a shared log.
+"""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+from pathlib import Path
+
+import msgspec
+import pytest
+from any_release_machine import digest_of
+from pinned_logs import load, random_log
+from released import COMMITS, RELEASES, extract
+
+from distinv.errors import StoreDamaged
+from distinv.wire.versions import Since
+
+HERE = Path(__file__).parent
+PINNED = sorted(int(path.stem) for path in (HERE / "protocols").glob("*.json"))
+RULES = [
+    *("CODED_REJECTIONS", "SIGNALS_AT_ONCE"),
+    *("INDEXES", "ORDERS", "UNIQUE_SESSIONS", "UNITS"),
+    *("COUNTED_COMMITS", "ONE_COUNT_RULE", "ROW_CHECKSUMS"),
+    *("EARLIEST_SHELF", "OWNED_ITEMS", "STAGED_REMOVAL"),
+    "REASONS_IN_ANY_CASE",
+]
+"""The features that change what a short log stores, whichever operations it has."""
+
+
+def replays_as_pinned(protocol: int) -> bool:
+    try:
+        return all(digest_of(log.entries) == log.digest for log in load(protocol))
+    except StoreDamaged:  # A rule has used a table that the protocol lacks.
+        return False
+
+
+def digests_of_release(commit: str, logs: list, folders: pytest.TempPathFactory) -> list[str]:
+    printed = subprocess.check_output(
+        [sys.executable, HERE / "any_release_machine.py"],
+        input=msgspec.msgpack.encode(logs),
+        env={"PYTHONPATH": str(extract(commit, folders))},
+    )
+    return printed.decode().split()
+
+
+@pytest.mark.every_case
+@pytest.mark.parametrize("protocol", PINNED)
+def test_pinned_logs_give_their_digests(protocol: int) -> None:
+    assert replays_as_pinned(protocol), f"a rule of protocol {protocol} has changed"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("rule", RULES)
+def test_pinned_logs_fail_without_the_rule_that_a_feature_replaced(rule: str, monkeypatch) -> None:
+    earlier = getattr(Since, rule) - 1
+    monkeypatch.setattr(Since, rule, earlier)
+    assert not replays_as_pinned(earlier)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("rule", RULES)
+def test_pinned_logs_fail_without_a_feature_of_their_protocol(rule: str, monkeypatch) -> None:
+    protocol = getattr(Since, rule)
+    monkeypatch.setattr(Since, rule, protocol + 1)
+    assert not replays_as_pinned(protocol)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("protocol", RELEASES)
+def test_pinned_digests_are_those_of_the_released_source(protocol: int, tmp_path_factory) -> None:
+    logs = load(protocol)
+    # Release 0.1 cannot run the script, so 0.2 speaks for its protocol.
+    for commit in RELEASES[max(protocol, 2)], COMMITS[-1]:
+        digests = digests_of_release(commit, [log.entries for log in logs], tmp_path_factory)
+        assert digests == [log.digest for log in logs], commit
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(10))
+def test_old_servers_store_the_same_bytes_under_their_protocols(seed: int, tmp_path_factory):
+    logs = [random_log(seed, protocol) for protocol in RELEASES]
+    today = [digest_of(entries) for entries in logs]
+    for newest, commit in [*RELEASES.items()][1:]:
+        assert digests_of_release(commit, logs[:newest], tmp_path_factory) == today[:newest], commit
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(10))
+def test_upgraded_log_stores_the_same_bytes_as_in_the_last_release(seed: int, tmp_path_factory):
+    newest = max(RELEASES)
+    logs = [random_log(seed, newest, first=first) for first in range(1, newest)]
+    today = [digest_of(entries) for entries in logs]
+    assert digests_of_release(COMMITS[-1], logs, tmp_path_factory) == today
