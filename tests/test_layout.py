@@ -213,7 +213,8 @@ def test_model_and_errors_do_not_load_the_layout_indirectly() -> None:
 
 
 RAW_MODULES = (
-    "protocol.history protocol.queries protocol.compatibility apply state ledger database compat"
+    "protocol.history protocol.queries protocol.compatibility "
+    "apply state ledger database migrations"
 )
 RAW_QUERIES = ("history", "command_at", "past_stock", "latest_counts")
 
@@ -257,12 +258,12 @@ def test_package_docstrings_name_only_files_that_exist() -> None:
             assert (path.parent / name).exists(), f"{path} names {name}"
 
 
-def test_every_compat_module_names_the_releases_that_need_it() -> None:
-    paths = sorted(PACKAGE.rglob("compat/[!_]*.py"))
+def test_every_migration_names_the_stored_data_that_needs_it() -> None:
+    paths = sorted(PACKAGE.rglob("migrations/[!_]*.py"))
     assert paths
     for path in paths:
         docstring = path.read_text("utf-8").split('"""')[1]
-        assert re.search(r"\b0\.\d", docstring), path
+        assert re.search(r"^Needed by: [^.]*\d", docstring, re.MULTILINE), path
 
 
 def test_no_import_cycles_at_load_time() -> None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import ast
-import pickle
 import py_compile
 import re
 import subprocess
@@ -91,17 +90,6 @@ assert ImportReport is distinv.ImportReport and Item is distinv.Item
 assert typing.get_type_hints(ImportReport)["layout"] == distinv.Layout | None
 """
     run_python("-W", "error", "-c", program)
-
-
-@pytest.mark.parametrize(
-    ("module", "name"),
-    [
-        ("distinv.api.ended_reservations", "ReservationEndedWarning"),
-        ("distinv.api.locations", "LocationReopenedWarning"),
-    ],
-)
-def test_pickled_warning_is_found_in_its_released_module(module: str, name: str) -> None:
-    assert pickle.loads(f"c{module}\n{name}\n.".encode()) is getattr(distinv, name)
 
 
 def test_every_error_is_public() -> None:

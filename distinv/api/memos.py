@@ -30,8 +30,7 @@ def set_memo(reservation: int | None, memo: bytes) -> Call[Reservation]:
     """Replace the memo of a committed or waiting reservation, and give it a new version.
 
     None means the newest reservation, which an earlier operation of the same command must have
-    created or changed. Raises InvalidRequest if the memo exceeds `commands.MEMO_BYTES`. Sending the
-    call raises VersionMismatch before protocol 7.
+    created or changed. Raises InvalidRequest if the memo exceeds `commands.MEMO_BYTES`.
     """
     return call_of(SetMemo(reservation, memo), {}, last_reservation)
 
@@ -43,7 +42,7 @@ def list_with_memos(
     after: Cursor | None = None,
     limit: int = 100,
 ) -> PreparedQuery[Page[WithMemo]]:
-    """List reservations like `list_reservations`. Before protocol 7, every memo is empty."""
+    """List reservations like `list_reservations`, each with its memo."""
     listing = list_reservations(state, reference=reference, after=after, limit=limit)
     return PreparedQuery(listing.query, _page_of)
 

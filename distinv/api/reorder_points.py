@@ -8,30 +8,21 @@ from typing import Any
 from distinv.api import paging
 from distinv.api.backend import Backend
 from distinv.api.query_builders import PreparedQuery
-from distinv.errors import InvalidRequest, VersionMismatch
 from distinv.inventory.protocol.queries import LowStocks, ReorderPointsQuery, ThresholdsQuery
 from distinv.model import Page
 
 
 async def reorder_point_pages(backend: Backend) -> AsyncIterator[Page[tuple[str, int]]]:
-    """Yield all SKUs with their reorder points, or none if the servers are too old to list them.
-
-    Older servers and partitions reject the cheap query. Both queries have the same cursors, so the
-    second can take over when the client moves to an older server.
-    """
+    """Yield all SKUs with their reorder points."""
+    # A partitioned client does not merge the results of the cheap query.
+    query_after = _summed_points_after if backend.is_partitioned else thresholds_after
     cursor = None
-    for query_after in (thresholds_after, _summed_points_after):
-        try:
-            while True:
-                page = await backend.query(query_after(cursor))
-                yield page
-                cursor = page.next
-                if cursor is None:
-                    return
-        except (InvalidRequest, VersionMismatch) as error:
-            failure = error
-    if cursor is not None:  # The list has begun, so this is a real failure.
-        raise failure
+    while True:
+        page = await backend.query(query_after(cursor))
+        yield page
+        cursor = page.next
+        if cursor is None:
+            return
 
 
 def thresholds_after(cursor: Any) -> PreparedQuery[Page[tuple[str, int]]]:

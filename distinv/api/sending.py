@@ -1,8 +1,8 @@
 """`send`, through which the methods of the clients and the store send their commands.
 
 A method builds a `Call` with its builder in `calls`, and passes it to `send`. An ordinary order
-goes straight to `Backend.send`. The other branches handle count sheets, open `hold` blocks,
-replayed results and warnings.
+goes straight to `Backend.send`. The other branches handle count sheets, replayed results and
+warnings.
 """
 
 from __future__ import annotations
@@ -16,7 +16,6 @@ from distinv.api.arguments import Timeout
 from distinv.api.backend import Backend
 from distinv.api.builders.base import Call, with_outcome
 from distinv.api.count_sheets import is_sheet, record_sheet
-from distinv.api.hold_attempts import OPEN_ATTEMPTS, concerns_holds, send_observed
 from distinv.api.values import reading_replayed_result
 from distinv.api.warnings.corrections import warn_of_doubtful_corrections
 from distinv.api.warnings.ended_reservations import warn_if_ended, warn_of_ended_receipt
@@ -38,11 +37,9 @@ async def send(backend: Backend, call: Call[T], timeout: Timeout) -> T:
         if call.sellable_by_default or may_ignore_time(call.operations):
             if is_sheet(call):
                 return cast(T, await record_sheet(backend, call, timeout))
-            value, accepted = await send_observed(backend, with_outcome(call), timeout)
+            value, accepted = await backend.send(with_outcome(call), timeout)
             warn_if_reopened(call, accepted)
             await warn_of_unused_times(backend, call.operations, accepted)
-        elif OPEN_ATTEMPTS and concerns_holds(call):
-            value = await send_observed(backend, call, timeout)
         else:
             value = await backend.send(call, timeout)
     except (InsufficientStock, CountBelowCommitted) as error:

@@ -2,8 +2,16 @@
 
 from __future__ import annotations
 
-from distinv.inventory.protocol.till_references import TILL_PREFIX
-from distinv.inventory.protocol.till_references import is_of_till as is_of_till
+TILL_PREFIX = "distinv-till:"
+"""A plain `till:` could be the start of references that a shop already uses for its orders."""
+
+
+def is_of_till(reference: str | None) -> bool:
+    """Return whether a reference is a receipt's."""
+    if reference is None or not reference.startswith(TILL_PREFIX):
+        return False
+    till, _, number = reference.removeprefix(TILL_PREFIX).partition(":")
+    return bool(till and number)
 
 
 def reference_of(till: str, number: str) -> str:

@@ -19,7 +19,7 @@ class OrderChange:
     def __init__(self, order: Order, *, happened: bool = False) -> None:
         self.order = order
         self.happened = happened
-        """Whether the change reports goods that have left, which older servers cannot accept."""
+        """Whether the change reports goods that have left."""
         self._changes: Operations = []
         self._creations: Operations = []
         self._new_lines: dict[int, Basket] = {}

@@ -111,7 +111,7 @@ class FollowerPages:
             asked_at = anyio.current_time()
             history = await self._ask(follower, query_builders.history(self._start.end, 1))
             if history is None or history.end_checksum is None:
-                continue  # The follower has not reached the position, or is too old to prove it.
+                continue  # The follower has not reached the position.
             if history.start_checksum != self._start.end_checksum:
                 return
             if anyio.current_time() - asked_at <= self._round_trip_max_s:

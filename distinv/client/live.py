@@ -26,7 +26,6 @@ from distinv.api.backend import backend_of, check_inventory
 from distinv.api.stock_copy import RECENT_ROWS, StockCopy
 from distinv.api.watching import Watch, WatchToken
 from distinv.client.client import InventoryClient
-from distinv.client.compat.stock_lists import read_claims
 from distinv.client.driver import LOGGER
 from distinv.client.follower_pages import FollowerPages
 from distinv.client.status import UNREACHABLE, KnownServer
@@ -212,7 +211,6 @@ class LiveStock(LiveReads, Lifecycle):
         self._why_ended = _CLIENT_ENDED
         self._failure: Exception | None = None
         self._ended = False
-        self._needs_claims = False
         self._progress = 0
         """The most pages that any attempt at the first load has read.
 
@@ -361,9 +359,7 @@ class LiveStock(LiveReads, Lifecycle):
             try:
                 copy, watch = await self._load()
                 self._copy, self._error = copy, None
-                while True:
-                    await self._keep_up(copy, watch)
-                    await self._add_claims(copy, watch)
+                await self._keep_up(copy, watch)
             except (ConfigError, PluginError) as error:
                 self._why_ended = f"{_CLIENT_ENDED}: {error}"
                 self._ended = True
@@ -395,7 +391,7 @@ class LiveStock(LiveReads, Lifecycle):
         for location in await self._client.list_locations():
             copy.locations[location.name] = location
         async with FollowerPages(self._backend, start, count_page) as pages:
-            await read_lists(pages, copy, with_claims=self._needs_claims)
+            await read_lists(pages, copy)
         # Start a little earlier, so that there are recent changes to display immediately.
         earlier = min(RECENT_ROWS, (start.seq - start.oldest) // (2 if start.oldest else 1))
         watch = Watch(after=str(WatchToken(start.cluster, start.seq - earlier, 0)))
@@ -408,35 +404,18 @@ class LiveStock(LiveReads, Lifecycle):
                 count_page()
         return copy, watch
 
-    def _lacks_claims(self) -> bool:
-        return self._needs_claims and self._copy is not None and not self._copy.has_all_claims
-
-    async def _add_claims(self, copy: StockCopy, watch: Watch) -> None:
-        """Complete a copy whose load began before the claims were needed."""
-        self._current = False
-        start = await self._backend.next_history(Watch())
-        async with FollowerPages(self._backend, start, lambda: None) as pages:
-            await read_claims(pages, copy)
-        end = (await self._backend.next_history(Watch())).end
-        while copy.position < end:
-            await self._advance(copy, watch)
-        copy.has_all_claims = True
-
     async def _keep_up(self, copy: StockCopy, watch: Watch) -> None:
-        """Apply the history. Return only if the claims have to be added."""
+        """Apply the history, until cancelled or an error occurs."""
         self._current = self._has_leader()
         while True:
             with anyio.CancelScope() as polling:
                 async with Watchdog(STALE_AFTER_S, partial(self._on_stale, polling)) as watchdog:
                     await self._poll(copy, watch, watchdog)
-                    return
             self._backend.opened().session.check_history()
 
     async def _poll(self, copy: StockCopy, watch: Watch, watchdog: Watchdog) -> None:
         while True:
             self._wake()
-            if self._lacks_claims():
-                return
             if await self._advance(copy, watch) and self._has_leader():
                 self._current = True
                 watchdog.restart()
@@ -469,20 +448,6 @@ class LiveStock(LiveReads, Lifecycle):
                 self.leader_changes.appendleft((datetime.now(UTC), leader.name))
             self._leader = leader.node
         return leader is not None
-
-
-def include_claims(stock: LiveStock) -> None:
-    """Make a `LiveStock` load the claims of tills, even if it has already loaded the stock.
-
-    Only the live page needs the claims, and finding them means listing all open orders.
-    """
-    stock._needs_claims = True
-
-
-async def wait_for_claims(stock: LiveStock) -> None:
-    """Wait until a loaded copy has the claims, or has failed. The caller must limit the time."""
-    while stock._lacks_claims() and stock._error is None and not stock._ended:
-        await stock._next_change()
 
 
 async def follow(stock: LiveStock) -> None:

@@ -44,7 +44,8 @@ _NOT_CONFIRMED = (
     "later. `distinv status` shows the voters and the leader; it is safe to send the request "
     "again."
 )
-_LOGGED = {"switch": "switch plugins", "limits": "show or change limits"}
+_LOGGED = ("switch", "limits")
+"""The admin requests that append a command to the log."""
 _RETRY_REJECTED = (
     "The change may have taken effect. It was not confirmed, and its retry was rejected"
 )
@@ -304,12 +305,8 @@ class Reads:
         if final is not None:
             error: DistinvError = final(message.detail)
             what = "" if read.admin is None else read.admin[0]
-            action = _LOGGED.get(what)
-            if action and read.unsettled:
+            if what in _LOGGED and read.unsettled:
                 error = OutcomeUnknown(f"{_RETRY_REJECTED}: {message.detail}")
-            elif action and message.detail.endswith(f" {what!r}"):
-                # Earlier releases reject an unknown request by name, and have no reason for it.
-                error = final(f"The leader's release cannot {action}. Upgrade all servers first.")
             self._drop(read)
             self._calls.fail(read.id, error)
             return

@@ -176,7 +176,7 @@ class LeadershipTransfer:
         """Return whether a running peer has reported a backlog that would keep it from serving."""
         node = self._node
         progress = self._leader.progress_of(peer)
-        # An older release does not report `applied`, and is presumed to have no backlog.
+        # A peer that has not reported `applied` yet is presumed to have no backlog.
         if progress is None or progress.applied is None or not self._leader.reaches(peer):
             return False
         limit_us = node.with_writes_us(node.timing.quorum_us, 4)

@@ -3,8 +3,7 @@
 Confirming a preview gives most doubts their last answer. For a recognized column, that answer would
 also end the checks that can stop a later file. Such a doubt is therefore only *acknowledged*.
 
-The records are entries of `Layout.decided` and `Layout.guessed`, because older releases reject a
-layout that has an unknown field.
+The records are entries of `Layout.decided` and `Layout.guessed`.
 """
 
 from __future__ import annotations

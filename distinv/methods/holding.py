@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-import warnings
-from collections.abc import AsyncIterator, Iterator, Sequence
+import logging
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from contextlib import asynccontextmanager, contextmanager
 from datetime import timedelta
 from functools import partial
@@ -12,13 +12,16 @@ from typing import TYPE_CHECKING, Any, Unpack
 from distinv.api.backend import backend_of
 from distinv.api.blocking import run_now
 from distinv.api.calls import CommandOptions
-from distinv.api.hold_attempts import HoldAttempt
+from distinv.api.values import closed_error
 from distinv.api.warnings.delivery import collecting_warnings
+from distinv.errors import DistinvError, ReservationClosed
 from distinv.model import MAIN, Lines, Reservation
 
 if TYPE_CHECKING:  # These modules import this one.
     from distinv.methods.async_methods import AsyncMethods
     from distinv.methods.blocking_methods import BlockingInventory
+
+_LOGGER = logging.getLogger("distinv.client")
 
 
 @asynccontextmanager
@@ -40,21 +43,11 @@ async def hold(
     reservation stays held until you commit it or it expires. On an asynchronous client, use
     `async with`.
 
-    A failing block keeps a reservation that another thread, task or client has committed, even
-    a thread or task that the block started. It releases one that only the block itself has
-    committed, but this is deprecated, and issues a `DeprecationWarning`.
+    A failing block releases the reservation only if it is still held. A committed one may be paid
+    for, so it stays, whoever has committed it. Its id is then logged to `distinv.client`. Release
+    that reservation unless the order is paid.
 
-    Blocks with the same idempotency key share one reservation. If a failed block may have left it
-    committed, a warning with its id is logged to `distinv.client`. Release that reservation unless
-    the order is paid.
-
-    Code that runs under `asyncio.gather` or `asyncio.to_thread` counts as another task or thread.
-    `asyncio.wait_for(inventory.commit(cart), 5)` is the block's own commit, but in Python 3.11,
-    `wait_for` runs a function of yours as another task.
-
-    The servers track repeated commits for the newest 200 open orders that have any, and older
-    committed orders are always kept. A block can miss another client's commit if its own commit was
-    interrupted or had an unknown outcome.
+    Blocks with the same idempotency key share one reservation.
 
     Args:
         lines: Quantities to reserve, as for `reserve`.
@@ -74,7 +67,7 @@ async def hold(
         ReservationClosed: The idempotency key was already used for a reservation that has since
             ended.
     """
-    with collecting_warnings([]):  # `join` raises an error for a reservation that has ended.
+    with collecting_warnings([]):  # A reservation that has ended raises an error instead.
         reservation = await inventory.reserve(
             lines,
             ttl=ttl,
@@ -85,15 +78,13 @@ async def hold(
             commit=commit,
             **options,
         )
-    attempt = HoldAttempt(backend_of(inventory), reservation, options.get("idempotency_key"))
-    with attempt.observing():
-        reservation = await attempt.join(options.get("timeout"))
-        try:
-            yield reservation
-        except BaseException:
-            await attempt.backend.release_on_error(partial(attempt.undo, inventory.release))
-            _warn_if_commit_was_released(attempt)
-            raise
+    _check_open(reservation)
+    try:
+        yield reservation
+    except BaseException:
+        release = partial(_release_if_held, inventory.release, reservation)
+        await backend_of(inventory).release_on_error(release)
+        raise
 
 
 @contextmanager
@@ -109,25 +100,35 @@ def blocking_hold(
     async def release(reservation: Reservation, **options: Any) -> None:
         inventory.release(reservation, **options)
 
-    with collecting_warnings([]):  # `join` raises an error for a reservation that has ended.
+    with collecting_warnings([]):  # A reservation that has ended raises an error instead.
         reservation = inventory.reserve(lines, **arguments)
-    attempt = HoldAttempt(backend_of(inventory), reservation, arguments.get("idempotency_key"))
-    with attempt.observing():
-        reservation = run_now(attempt.join(arguments.get("timeout")))
-        try:
-            yield reservation
-        except BaseException:
-            run_now(attempt.backend.release_on_error(partial(attempt.undo, release)))
-            _warn_if_commit_was_released(attempt)
-            raise
+    _check_open(reservation)
+    try:
+        yield reservation
+    except BaseException:
+        undo = partial(_release_if_held, release, reservation)
+        run_now(backend_of(inventory).release_on_error(undo))
+        raise
 
 
-def _warn_if_commit_was_released(attempt: HoldAttempt) -> None:
-    """Call this only after the release, because a filter can turn the warning into an error."""
-    if attempt.has_released and attempt.commits:
-        warnings.warn(
-            "hold released a reservation that its block had committed. This is deprecated, because "
-            "the order may be paid: commit after the block, and call release if the payment fails.",
-            DeprecationWarning,
-            stacklevel=4,  # Skip the generator and its context manager.
-        )
+def _check_open(reservation: Reservation) -> None:
+    """Raise ReservationClosed if the key has replayed a reservation that has ended since."""
+    if reservation.state not in ("held", "committed"):
+        raise closed_error(reservation)
+
+
+async def _release_if_held(
+    release: Callable[..., Awaitable[object]], reservation: Reservation
+) -> None:
+    try:
+        await release(reservation, if_held=True)
+    except DistinvError as error:
+        has_ended = isinstance(error, ReservationClosed) and error.state != "committed"
+        if not has_ended:
+            # This is logged, because a filter could make a warning replace the block's exception.
+            _LOGGER.warning(
+                "a hold block failed, and reservation %d was not released. If it is committed, "
+                "release it unless the order is paid: %s",
+                reservation.id,
+                error,
+            )

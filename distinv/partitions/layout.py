@@ -2,8 +2,8 @@
 
 Each partition stores a layout record, which a client reads before its first request to that
 partition. The record is an item that holds the partition's number, a hash of the list of clusters,
-and the inventory's random id. The id is stored in the item's `unit` field, because older clients
-would reject any change to the item's name or attributes.
+and the inventory's random id. The id is stored in the item's `unit` field, because clients
+reject any change to the item's name or attributes.
 
 The records of a new inventory are written in two rounds. The first round writes a pending record to
 every partition, and the second marks the records as complete. A complete record thus proves that

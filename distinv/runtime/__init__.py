@@ -19,6 +19,6 @@ The code uses these words:
 - A *relay* is a server on a shared log. It has no vote.
 
 On a first reading, skip the handling of damage (`journal_repair.py` and `recheck.py`), the events
-for observers (`observers.py` and `instrumentation.py`) and `compat/`. `backup.py`, `download.py`
-and `verification.py` only export names from `maintenance/`.
+for observers (`observers.py` and `instrumentation.py`) and `migrations/`. `backup.py`,
+`download.py` and `verification.py` only export names from `maintenance/`.
 """

@@ -26,7 +26,6 @@ from distinv.errors import ConfigError, CorruptLog, StorageError
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.snapshot import Snapshot
 from distinv.multicast.api import MulticastFactory
-from distinv.runtime.compat.older_data_dirs import affiliation_in_archives
 from distinv.runtime.data_dir import old_data, own_files
 from distinv.runtime.data_dir.affiliation_file import (
     read_affiliation,
@@ -38,6 +37,7 @@ from distinv.runtime.data_dir.startup_check import hash_at, open_store
 from distinv.runtime.journal_repair import repair_journal
 from distinv.runtime.maintenance.ownership import inherit_owner
 from distinv.runtime.maintenance.recovery import check_not_interrupted
+from distinv.runtime.migrations.older_data_dirs import affiliation_in_archives
 from distinv.runtime.observers import ObserverGroup
 from distinv.runtime.snapshots import STORE_FILE, FileSnapshots, MemorySnapshots, Snapshots
 from distinv.server.context import Settings

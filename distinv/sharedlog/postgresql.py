@@ -8,8 +8,8 @@ becomes visible if its backend is terminated or the primary restarts. Readers th
 
 - Normally, the writer stores the record's index in the blob `.confirmed` after a successful commit,
   and notifies the readers.
-- If the writer does not store the index (it failed, or runs an older release), the reader commits a
-  write of its own. That commit confirms all earlier records.
+- If the writer does not store the index because it has failed, the reader commits a write of its
+  own. That commit confirms all earlier records.
 
 *Blobs.* Reading a blob always commits a confirming write. This also prevents reads from a former
 primary, which may lack newer blobs, because the write fails there.
@@ -25,10 +25,10 @@ and the others time out.
 from __future__ import annotations
 
 import re
-from binascii import b2a_base64
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager, closing
 from typing import NamedTuple
+from zlib import crc32
 
 import anyio
 
@@ -40,11 +40,6 @@ from distinv.sharedlog.postgresql_schema import LOCK_CLASS, LaterSchema, has_tab
 _IDLE_S = 1.0
 """Time without a notification after which a reader polls the tables."""
 _IDLE_CONNECTIONS_MAX = 2
-_INLINE_BYTES_MAX = 5_900
-"""Records up to this size are included in the notification that announces them.
-
-PostgreSQL limits a notification to 8,000 bytes. See `_Appended`.
-"""
 _LEADING_INDEX = re.compile(rb"[0-9]{1,18}")
 _TRIM_RECORDS = 2_000
 """Maximum number of records deleted per statement, to keep each statement short."""
@@ -136,8 +131,7 @@ async def open_postgresql(context: LogContext) -> SharedLog:
 class _Appended(NamedTuple):
     """A record that this server has appended successfully.
 
-    Keeping the record saves this server's reader from fetching it from the database. The
-    notification also contains small records, but only readers of older releases use that copy.
+    Keeping the record saves this server's reader from fetching it from the database.
     """
 
     record: LogRecord
@@ -161,9 +155,8 @@ class PostgresqlLog:
             rows = await connection.query(_APPEND, self._name, payload)
             log, index, time_us, channel = _existing(rows)
             record = LogRecord(int.from_bytes(index), int.from_bytes(time_us), payload)
-            note = b"%d" % record.number
-            if len(payload) <= _INLINE_BYTES_MAX:
-                note += b" %d %s" % (record.time_us, b2a_base64(payload))
+            # After a failover, the same index can be announced for another record.
+            note = b"%d/%d/%x" % (record.number, record.time_us, crc32(payload))
             self._appended = _Appended(record, note)
             await connection.query(_ANNOUNCE, log, b"%019d" % record.number, channel, note)
         return record.number

@@ -57,8 +57,7 @@ class ClusterMethods:
             timeout: Seconds to wait. The default is the client's timeout.
 
         Returns:
-            True, or False if the leader runs an older release that appends no entry for the check.
-            In that case, the check only waits for the existing entries to commit.
+            True, so that the call can be used in an `assert`.
 
         Raises:
             Unavailable: Nothing was committed in time.
@@ -163,8 +162,8 @@ class ClusterMethods:
             timeout: Seconds to wait. The default is the client's timeout.
 
         Raises:
-            InvalidRequest: A voter lacks the plugin or may lack it, a server runs an earlier
-                release, or the cluster uses a shared log. Nothing has changed.
+            InvalidRequest: A voter lacks the plugin or may lack it, or the cluster uses a shared
+                log. Nothing has changed.
             PermissionDenied: The credential lacks the right `operate`.
             OutcomeUnknown: The request was not confirmed in time. It is safe to repeat.
         """
@@ -191,7 +190,7 @@ class ClusterMethods:
 
         Raises:
             ConfigError: A limit is not shared, or a value is invalid.
-            InvalidRequest: The change needs `confirmed`, or a server runs an earlier release.
+            InvalidRequest: The change needs `confirmed`.
             PermissionDenied: The credential lacks the right `operate`.
             OutcomeUnknown: The request was not confirmed in time. It is safe to repeat.
         """

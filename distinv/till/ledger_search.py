@@ -15,8 +15,8 @@ from distinv.api import paging, query_builders
 from distinv.api.arguments import time_us_of
 from distinv.api.history.reading import archived_to
 from distinv.model import Cursor, LedgerEntry
-from distinv.till.compat import claims
 from distinv.till.context import LOGGER, TillContext
+from distinv.till.migrations import claims
 from distinv.till.records import KEPT_US, NOTE_PREFIX
 
 _PAGES_AT_ONCE = 3

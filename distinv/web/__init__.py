@@ -17,7 +17,7 @@ streams of a client share (see `watching`).
 `checkouts`, `cluster` and `files` declare further operations. `page/` is the user interface for
 browsers, and has its own map. On a first reading, skip `openapi`, `schemas` and `docstrings` (the
 generated OpenAPI document), `protocol` (changes to uvicorn), `cors`, `prefix`, `metrics` and
-`compat/`.
+`migrations/`.
 """
 
 from __future__ import annotations

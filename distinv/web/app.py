@@ -39,7 +39,6 @@ from distinv.web.access import LOGGER, Access, OpenClient
 from distinv.web.bodies import Upload, announces_body, read_body
 from distinv.web.checkouts import put_checkout
 from distinv.web.cluster import cluster
-from distinv.web.compat.quoted_keys import key_to_use
 from distinv.web.conditions import answer_query, etag_of, for_command, for_query
 from distinv.web.cors import SharedWithOrigins, checked_origins
 from distinv.web.downloads import DOWNLOADS_MAX, while_connected
@@ -54,6 +53,7 @@ from distinv.web.guards import (
 )
 from distinv.web.idempotency import KeysInUse, key_as_sent, unquoted
 from distinv.web.metrics import WebMetrics
+from distinv.web.migrations.quoted_keys import key_to_use
 from distinv.web.openapi import document
 from distinv.web.operations import NUMBERS, OPERATIONS, WARNING_HEADER, Operation, ParsedRequest
 from distinv.web.page.site import Site

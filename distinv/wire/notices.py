@@ -124,16 +124,9 @@ class Notices:
         asked = header.receiver_boot == self._boot
         if not asked or header.fingerprint == seal.fingerprint:
             raise BadDatagram("wrong key unasked")
-        if header.fingerprint == seal.key_print:
-            detail = (
-                "the peer has the right cluster key, but is too old to support credentials: "
-                "upgrade it"
-            )
-            self.warn("version_mismatch", address, detail, now)
-        else:
-            own = _key_name(seal.key_print)
-            detail = f"the peer has {_key_name(header.fingerprint)}, but this process has {own}"
-            self.warn("wrong_key", address, detail, now, rejected=True)
+        own = _key_name(seal.key_print)
+        detail = f"the peer has {_key_name(header.fingerprint)}, but this process has {own}"
+        self.warn("wrong_key", address, detail, now, rejected=True)
 
 
 def _key_name(fingerprint: bytes) -> str:

@@ -2,15 +2,11 @@
 
 from __future__ import annotations
 
-from types import SimpleNamespace
-
-import anyio
 import pytest
 
 from distinv import InventoryClient
 from distinv.api.backend import backend_of
 from distinv.client.open_calls import Completion
-from distinv.config import SECOND, Timing
 from distinv.errors import ConfigError, InvalidRequest, OutcomeUnknown, PermissionDenied, TimedOut
 from distinv.testing.clock import jumping_clock, loop_time
 
@@ -23,11 +19,11 @@ def anyio_backend():
 
 
 class Driver:
-    """A driver and its session, whose leader has nine entries and reports `commits` in turn."""
+    """A driver and its session."""
 
     def __init__(self):
         self.session, self.failure = self, None
-        self.errors, self.requests, self.commits, self.digests = {}, [], [], []
+        self.errors, self.requests = {}, []
 
     async def call(self, submit):
         return submit(0)
@@ -37,12 +33,6 @@ class Driver:
         if what in self.errors:
             raise self.errors[what]
         return Completion(1, b"", None)
-
-    def status(self, now, deadline, *, digest):
-        self.digests.append(digest)
-        leader = SimpleNamespace(role="leader", last_index=9, commit=self.commits.pop(0))
-        follower = SimpleNamespace(role="follower", last_index=3, commit=3)
-        return Completion(1, b"", None, replies=(leader, follower))
 
     def counters(self):
         return {"command_retries": 2}
@@ -61,23 +51,14 @@ async def client(driver):
         yield client
 
 
-@pytest.mark.parametrize("error", [InvalidRequest(), PermissionDenied()])
-async def test_check_on_an_older_leader_polls_until_its_entries_commit(client, driver, error):
-    driver.errors, driver.commits = {"check": error}, [7, 8, 9]
-    assert await client.check_commits() is False
-    assert driver.digests == [False] * 3
-    assert anyio.current_time() == pytest.approx(2 * Timing().retry_us / SECOND)
-
-
-@pytest.mark.parametrize("error", [InvalidRequest(), OutcomeUnknown()])
-async def test_check_fails_if_nothing_commits_in_time(client, driver, error):
-    driver.errors, driver.commits = {"check": error}, [8] * 4
+async def test_check_fails_if_nothing_commits_in_time(client, driver):
+    driver.errors = {"check": OutcomeUnknown()}
     with pytest.raises(TimedOut, match="did not commit"):
-        await client.check_commits(timeout=2.5 * Timing().retry_us / SECOND)
+        await client.check_commits()
 
 
 async def test_check_fails_with_an_invalid_credential(client, driver):
-    driver.errors = {"check": PermissionDenied(), "whoami": PermissionDenied("revoked")}
+    driver.errors = {"check": PermissionDenied("revoked")}
     with pytest.raises(PermissionDenied, match="revoked"):
         await client.check_commits()
 

@@ -24,7 +24,6 @@ from distinv.errors import (
     OutcomeUnknown,
     PermissionDenied,
     PluginError,
-    VersionMismatch,
 )
 from distinv.inventory.protocol.commands import session_key
 from distinv.inventory.protocol.queries import KeyStatus
@@ -138,17 +137,6 @@ async def test_running_watch_long_polls_any_server_and_pauses_between_failures(b
         "is_cheap": False,
     }
     assert anyio.current_time() == pytest.approx(2 * RETRY_AFTER)
-
-
-@pytest.mark.parametrize(
-    ("call", "error"),
-    [(calls.put_location("back"), NoServer()), (calls.put_item("MUG"), VersionMismatch())],
-)
-async def test_fallback_is_only_for_a_location_on_older_servers(backend, driver, call, error):
-    driver.answers = [error]
-    with pytest.raises(type(error)):
-        await backend.send(call, None)
-    assert driver.asked == ["command"]
 
 
 async def test_command_takes_the_route_that_it_is_given(backend):

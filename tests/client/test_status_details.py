@@ -56,7 +56,7 @@ def test_address_known_to_the_client_takes_precedence_over_the_server_list():
     assert column(found, "transport") == ["udp", None, None, None]
 
 
-def test_what_an_older_server_does_not_report_is_none():
+def test_what_a_server_does_not_report_is_none():
     newer = {"multicast": "tree", "elections": ("ring",), "multicasts": ("tree",)}
     one, other, _ = status(reply(A, disk=DiskSpace(5, 9), **newer), reply(B)).servers
     expected = {**newer, "disk_free_bytes": 5}
@@ -74,7 +74,7 @@ def test_silent_server_is_unchecked_only_if_the_cluster_is_in_contact(role, show
 
 
 @pytest.mark.parametrize(
-    ("server", "clock_us", "ahead_us"), [(A, 70, 30), (A, 130, -30), (A, 0, None), (B, 70, None)]
+    ("server", "clock_us", "ahead_us"), [(A, 70, 30), (A, 130, -30), (B, 70, None)]
 )
 def test_log_time_is_compared_with_the_leaders_clock(server, clock_us, ahead_us):
     assert status(reply(server, clock_us=clock_us, time_us=100)).time_ahead_us == ahead_us
@@ -140,11 +140,9 @@ def test_limits_are_reported_from_80_percent_by_the_furthest_member_that_reports
             "b is excluded because its limits differ from those of a",
         ),
         ({}, {"limits": ()}, None),
-        ({}, {"clock_us": 0}, None),
-        ({"clock_us": 0}, {}, None),
     ],
 )
-def test_other_limits_are_reported_unless_a_server_is_old_or_joining(leader, other, words):
+def test_other_limits_are_reported_unless_a_server_is_joining(leader, other, words):
     current = {"clock_us": 1, "protocol": Since.LIMIT_CHANGES}
     found = status(
         reply(A, **current | leader), reply(B, **current | {"limits": ((0, 7),)} | other)

@@ -1,4 +1,4 @@
-"""The manual's job for backorders leaves tills and checkouts their reservations and their goods."""
+"""The manual's job for backorders leaves checkouts their reservations and their goods."""
 
 from __future__ import annotations
 
@@ -8,27 +8,23 @@ from documents import DOCS, blocks
 from distinv import InventoryStore
 
 REFERENCES = ["checkout:web:1", "order-2", None]
-WITH_CLAIM = [*REFERENCES, "distinv-till:front:4"]
 
 
 @pytest.mark.parametrize(
-    ("path", "references", "delivered", "expected"),
+    ("delivered", "expected"),
     [
-        ("use/orders.md", REFERENCES, 1, []),
-        ("use/orders.md", REFERENCES, 2, ["order-2"]),
-        ("use/orders.md", REFERENCES, 3, ["order-2", None]),
-        ("run/upgrading-from-0x.md", WITH_CLAIM, 2, []),
-        ("run/upgrading-from-0x.md", WITH_CLAIM, 3, ["order-2"]),
-        ("run/upgrading-from-0x.md", WITH_CLAIM, 4, ["order-2", None]),
+        (1, []),
+        (2, ["order-2"]),
+        (3, ["order-2", None]),
     ],
 )
-def test_commit_backorders_serves_only_ordinary_orders(path, references, delivered, expected):
-    page = blocks(DOCS / path)
+def test_commit_backorders_serves_only_ordinary_orders(delivered, expected):
+    page = blocks(DOCS / "use/orders.md")
     (job,) = [block for block in page if "def commit_backorders(" in block.text]
     commit_backorders = job.execute()["commit_backorders"]
     with InventoryStore() as store:
         store.put_item("LAMP")
-        for reference in references:
+        for reference in REFERENCES:
             store.backorder({"LAMP": 1}, reference=reference)
         store.receive({"LAMP": delivered})
         for _ in range(2):

@@ -6,11 +6,8 @@ from typing import Any
 
 import pytest
 
-from distinv import PermissionDenied, TimedOut, Unavailable, new_key
-from distinv.core.follower import Follower
+from distinv import PermissionDenied, Unavailable, new_key
 from distinv.credentials import make_claims
-from distinv.server.admin import control
-from distinv.server.admin import requests as admin
 from distinv.sharedlog.memory import MemoryLogService
 from distinv.testing import MemoryCluster, jumping_clock
 from distinv.wire.keyring import make_credential
@@ -49,21 +46,3 @@ async def test_read_only_credential_can_check_commits(shared: bool) -> None:
             shop.cut(*shop.servers[:2])
         with pytest.raises(Unavailable):
             await boss.check_commits(timeout=1)
-
-
-@pytest.mark.slow
-async def test_commit_check_on_an_older_server_fails_only_if_an_entry_is_stuck(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    monkeypatch.setattr(control.Control, "_on_admin_request", control.Control._decide_admin_request)
-    monkeypatch.setattr(admin, "_UNRESTRICTED_REQUESTS", ("whoami",))
-    async with MemoryCluster(key=KEY) as shop:
-        for key in (KEY, READER):
-            async with shop.client("monitor", key=key) as client:
-                assert await client.check_commits() is False
-        monkeypatch.setattr(Follower, "on_append", lambda follower, message: None)
-        async with shop.client() as client:
-            with pytest.raises(Unavailable):
-                await client.put_item("MUG", timeout=1)
-            with pytest.raises(TimedOut, match="did not commit"):
-                await client.check_commits(timeout=1)

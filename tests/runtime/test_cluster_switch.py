@@ -15,16 +15,13 @@ from distinv import Cluster, InvalidRequest, PermissionDenied
 from distinv.credentials import make_claims, write_credential
 from distinv.election.api import ElectionFactory
 from distinv.election.ring import Ring
-from distinv.entry import NodeId
 from distinv.plugins.hookspecs import hookimpl
 from distinv.runtime.maintenance.backup import back_up
 from distinv.runtime.maintenance.recovery import recover
 from distinv.runtime.maintenance.restore import restore
-from distinv.server.admin.switch_requests import SwitchRequests
 from distinv.transport.api import Address
 from distinv.transport.memory import MemoryTransport
 from distinv.wire.keyring import make_credential
-from distinv.wire.messages import AdminRequest
 
 pytestmark = pytest.mark.anyio
 
@@ -94,19 +91,6 @@ async def test_choice_outlives_the_cluster(tmp_path: Path, how: str) -> None:
     async with shop.server(int("restore" in how)) as server, shop.client() as client:
         await client.receive({"mug": 1})
         assert in_use(server) == ("ring", "group")
-
-
-async def test_leader_of_an_earlier_release_is_explained(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    def reject(self: SwitchRequests, client: NodeId, request: AdminRequest, now: int) -> None:
-        self._admin.deny(client, request, "there is no request 'switch'")
-
-    monkeypatch.setattr(SwitchRequests, "on_request", reject)
-    shop = FileCluster(tmp_path, expect=1)
-    async with shop.server(0), shop.client() as client:
-        with pytest.raises(InvalidRequest, match="Upgrade all servers first"):
-            await client.switch(election="ring")
 
 
 @pytest.mark.slow

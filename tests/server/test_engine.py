@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from random import Random
 from typing import Any
+from zlib import crc32
 
 import pytest
 from attrs import evolve
@@ -186,7 +187,7 @@ def test_delayed_multicast_is_delivered_from_original_sender(released_by: str) -
     peers = {id: peer_of(server, id, address) for id, address in addresses.items()}
 
     def say(id: NodeId, body: bytes) -> None:
-        peers[id].send_to(SERVER, encode(MulticastBody(body)), 1_000)
+        peers[id].send_to(SERVER, encode(MulticastBody(body, crc32(b"fanout"))), 1_000)
         for _, data in peers[id].flush(1_000):
             server.receive(data, addresses[id], 1_000)
 

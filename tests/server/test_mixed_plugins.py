@@ -11,13 +11,11 @@ import pytest
 from support.server.virtual_cluster import MS, VirtualCluster, status
 
 from distinv.api import calls
-from distinv.core import follower
 from distinv.entry import NodeId
 from distinv.multicast.api import Deliver, MulticastAction, MulticastContext, Unicast
 from distinv.multicast.fanout import Fanout, fanout
 from distinv.multicast.group import group
 from distinv.testing.virtual_hosts import Server
-from distinv.wire.messages import HeartbeatAck
 
 
 class Framed(Fanout):
@@ -130,18 +128,6 @@ def test_follower_whose_multicast_failed_is_served_over_its_link() -> None:
     replicate(cluster)
     assert [status(each).multicast_failed for each in cluster.servers] == [False, True, False]
     assert status(failing).multicast == "framed"
-
-
-@pytest.mark.slow
-def test_earlier_release_gets_the_link_only_after_missing_entries(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    monkeypatch.setattr(follower, "HeartbeatAck", lambda *fields: HeartbeatAck(*fields[:7]))
-    cluster = cluster_of("framed", "framed", "fanout")
-    leader, same, _ = cluster.servers
-    wait_for_followers(cluster)
-    replicate(cluster)
-    assert strategy_of(leader).audience == {same.id}
 
 
 @pytest.mark.parametrize("survivors", ["bully ring", "ring bully"])

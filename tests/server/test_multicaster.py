@@ -100,7 +100,9 @@ class Harness:
     def _reset_links(self, now: int) -> None:
         self.link_resets += 1
 
-    def hear(self, body: bytes, *, fresh: bool = True, instance: int = 0) -> None:
+    def hear(self, body: bytes, *, fresh: bool = True, instance: int | None = None) -> None:
+        if instance is None:
+            instance = self.multicaster._instance
         incoming = Incoming(PEER, WHERE, body, fresh, False, 7, True)
         self.multicaster.receive(incoming, MulticastBody(body, instance), 0)
 
@@ -121,8 +123,6 @@ def test_strategy_receives_only_the_messages_of_its_own_instance(switches: int) 
     assert not harness.script.asked
     harness.hear(b"x", instance=instance_of("script", switches))
     assert harness.script.asked == ["message"]
-    harness.hear(b"x", instance=0)  # From an earlier release, which never takes part in a switch.
-    assert len(harness.script.asked) == (1 if switches else 2)
 
 
 def test_peer_is_probed_once_when_the_strategy_stops_serving_it() -> None:
@@ -160,9 +160,6 @@ def test_multicast_actions_are_executed_in_order() -> None:
         ("other", True),
         ("other script", False),
         ("mismatch", False),
-        ("lost unnamed", False),
-        ("lost unnamed mismatch unnamed", True),
-        ("lost unnamed mismatch lost unnamed", False),
     ],
 )
 def test_peer_is_served_over_its_link_unless_it_uses_the_strategy(
@@ -175,7 +172,7 @@ def test_peer_is_served_over_its_link_unless_it_uses_the_strategy(
         elif event == "mismatch":
             harness.multicaster.observe(PEER, AppendMismatch(Ballot(5, PEER), 2, 1), 0)
         else:
-            harness.report(PEER, None if event == "unnamed" else event)
+            harness.report(PEER, event)
     harness.multicaster.send([PEER], append(5), 0)
     assert harness.sent == ([(PEER, append(5))] if over_link else [])
     assert ("send" in harness.script.asked) != over_link

@@ -10,7 +10,6 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from msgspec.structs import replace
 from support.server.virtual_cluster import MS, VirtualCluster
 from support.sweeps import sweep
 
@@ -20,9 +19,11 @@ from distinv.core import events
 from distinv.entry import NodeId
 from distinv.errors import VersionMismatch
 from distinv.inventory.protocol import commands
+from distinv.server.log.cluster_settings import _COMMAND_SINCE
 from distinv.testing.virtual_hosts import Server
+from distinv.wire.batch import Revocation
 from distinv.wire.messages import AdminRequest, Join, StatusReply
-from distinv.wire.versions import NEWEST_PROTOCOL
+from distinv.wire.versions import NEWEST_PROTOCOL, OLDEST_ON_NETWORK
 
 NEWEST = NEWEST_PROTOCOL
 
@@ -39,7 +40,7 @@ def new_operation(cluster: VirtualCluster) -> Exception | None:
 def restart(cluster: VirtualCluster, server: Server, protocol: int = NEWEST) -> None:
     if server.alive:
         server.crash()
-    server.start(endpoint=cluster.endpoint(server.id, speaks=(1, protocol)))
+    server.start(endpoint=cluster.endpoint(server.id, speaks=(OLDEST_ON_NETWORK, protocol)))
 
 
 def settled(servers: int = 3, seed: int = 1) -> VirtualCluster:
@@ -112,10 +113,16 @@ def test_error_names_a_voter_that_is_down_and_was_never_seen() -> None:
         f"the command needs protocol {NEWEST}, but server s3 does not answer, so its protocol is "
         "unknown; start it, or remove it from the cluster"
     )
-    assert agreed(cluster) == 1
+    assert agreed(cluster) == NEWEST - 1
     cluster.servers[2].start()
     cluster.run(1_000 * MS)
     assert new_operation(cluster) is None
+
+
+def test_first_command_runs_under_protocol_9_although_a_voter_was_never_seen() -> None:
+    cluster = VirtualCluster(3, late=1)
+    assert cluster.ends(cluster.till.submit(calls.put_location("shelf"))).error is None
+    assert agreed(cluster) == OLDEST_ON_NETWORK
 
 
 @pytest.mark.slow
@@ -322,8 +329,9 @@ def test_busy_cluster_enables_the_new_protocol_after_a_rolling_upgrade(leader_fi
 
 
 @pytest.mark.slow
-def test_revocation_is_logged_only_after_its_protocol_is_enabled() -> None:
+def test_new_log_command_is_logged_only_after_its_protocol_is_enabled(monkeypatch) -> None:
     """A learner closes the version gate in the same turn in which the request arrives."""
+    monkeypatch.setitem(_COMMAND_SINCE, Revocation, NEWEST)
     cluster = settled()
     leader = cluster.leader
     engine, revoke = leader.engine, AdminRequest(number=1, what="revoke", server=0, name="till-7")
@@ -331,7 +339,7 @@ def test_revocation_is_logged_only_after_its_protocol_is_enabled() -> None:
     engine._step(events.Received(NodeId(99), Join("s9")), cluster.now)
     leader.wake()
     cluster.run(1_000 * MS)
-    assert (agreed(cluster), list(leader.machine.revoked)) == (1, [])
+    assert (agreed(cluster), list(leader.machine.revoked)) == (NEWEST - 1, [])
     assert not engine.client_handler.permissions.revoking
     cluster.run(cluster.timing.link_idle_us)
     engine.on_own_request(revoke, cluster.now)
@@ -380,12 +388,3 @@ def test_doctor_names_the_server_that_holds_back_the_protocol(
     hand_over(cluster)
     cluster.run(cluster.timing.quorum_us)
     assert not upgrade_advice(statuses(cluster))
-
-
-@pytest.mark.slow
-def test_doctor_names_a_leader_that_is_too_old_to_report_its_protocol() -> None:
-    cluster = upgraded()
-    replies = [
-        replace(each, protocol=0) if each.role == "leader" else each for each in statuses(cluster)
-    ]
-    assert f"{cluster.leader.name} runs an earlier release; upgrade it" in upgrade_advice(replies)

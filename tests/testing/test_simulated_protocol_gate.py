@@ -14,8 +14,8 @@ from distinv.wire.versions import NEWEST_PROTOCOL
 
 
 @pytest.fixture(autouse=True)
-def ship_needs_protocol_2(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setitem(commands.OPERATION_SINCE, commands.Ship, 2)
+def ship_needs_the_newest_protocol(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setitem(commands.OPERATION_SINCE, commands.Ship, NEWEST_PROTOCOL)
 
 
 def run(seed: int) -> Outcome:
@@ -48,7 +48,8 @@ def test_checker_fails_on_a_version_mismatch_if_the_protocol_is_enabled(
     monkeypatch.setattr(SimCluster, "_acquainted", lambda _: None)
 
     def acceptable(client_handler, client, message, claims):
-        if not message.command or client_handler._check_command(message.command).protocol == 1:
+        command = message.command and client_handler._check_command(message.command)
+        if not command or command.protocol < NEWEST_PROTOCOL:
             return True
         key = message.session, message.number
         client_handler._reject(client, key, message.copy, "version_mismatch", "s1 does not answer")

@@ -98,21 +98,21 @@ def switches() -> Switches:
 def test_switch_that_took_effect_must_not_be_reported_as_failed(
     switches: Switches, error: InvalidRequest | NoLeader
 ) -> None:
-    call = switches.begin("till", CUSTOM, 4, 3)
-    switches.on_committed(5, CUSTOM, 3)
+    call = switches.begin("till", CUSTOM, 4)
+    switches.on_committed(5, CUSTOM)
     switches.on_ended(call, OutcomeUnknown())
     with pytest.raises(AssertionError, match="was told that it had failed"):
         switches.on_ended(call, error)
 
 
 def test_earlier_switch_does_not_confirm_a_later_request(switches: Switches) -> None:
-    switches.begin("till", CUSTOM, 4, 3)
-    switches.on_committed(5, CUSTOM, 3)
+    switches.begin("till", CUSTOM, 4)
+    switches.on_committed(5, CUSTOM)
     with pytest.raises(AssertionError, match="was acknowledged, but"):
-        switches.on_ended(switches.begin("till", CUSTOM, 5, 3), None)
+        switches.on_ended(switches.begin("till", CUSTOM, 5), None)
 
 
 def test_switch_to_a_built_in_plugin_must_not_be_rejected(switches: Switches) -> None:
-    call = switches.begin("till", PluginSwitch("ring", ""), 4, 3)
+    call = switches.begin("till", PluginSwitch("ring", ""), 4)
     with pytest.raises(AssertionError, match="wrongly rejected"):
         switches.on_ended(call, InvalidRequest("server-1, which the leader cannot reach"))

@@ -13,7 +13,6 @@ from distinv.testing.reference.rows import matching
 from distinv.testing.simulator.checks.history import History
 from distinv.testing.simulator.cluster.workload import SETUP, Workload
 from distinv.testing.virtual_network import EPOCH_US
-from distinv.wire.versions import NEWEST_PROTOCOL
 
 pytestmark = pytest.mark.slow
 
@@ -52,7 +51,6 @@ def test_short_runs_reach_the_rare_cases_of_orders_and_stocktakes() -> None:
     for seed in range(30):
         history = History(Limits())
         model, workload = history.model, Workload(Random(seed), history, any_command=True)
-        model.state.protocol = NEWEST_PROTOCOL
         model.pass_time(EPOCH_US)
         for command in SETUP:
             model.execute(command.operations)
@@ -66,7 +64,6 @@ def test_short_runs_create_shortfalls_and_pay_them_off() -> None:
     for seed in range(30):
         history = History(Limits())
         model, workload = history.model, Workload(Random(seed), history, any_command=True)
-        model.state.protocol = NEWEST_PROTOCOL
         for command in SETUP:
             model.execute(command.operations)
         for step in range(100):

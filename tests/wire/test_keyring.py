@@ -103,7 +103,6 @@ def test_malformed_ticket_is_rejected(sealed: bytes) -> None:
 @pytest.mark.parametrize(
     ("server", "kind", "words"),
     [
-        (KeySeal(KEY), "version_mismatch", "too old to support credentials: upgrade it"),
         (
             ClusterSeal(OTHER),
             "wrong_key",
@@ -111,7 +110,7 @@ def test_malformed_ticket_is_rejected(sealed: bytes) -> None:
         ),
         (PlainSeal(), "wrong_key", "the peer has no key"),
     ],
-    ids=["an earlier release", "another cluster's", "no key"],
+    ids=["another cluster's", "no key"],
 )
 def test_client_learns_why_server_rejects_its_credential(
     server: Seal, kind: str, words: str

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from contextvars import ContextVar
 from datetime import timedelta
 from typing import Unpack
 
@@ -26,12 +25,6 @@ from distinv.inventory.protocol.commands import LineRow
 from distinv.model import MAIN, Lines, Reservation
 
 __all__ = ["amend", "backorder", "commit", "extend", "fulfill", "release", "reserve"]
-
-own_commits = ContextVar("own_commits", default=(0, 0))
-"""The reservation of a failed `hold`, and the number of commits that `if_held` overlooks for it.
-
-This is not an argument, because `hold` calls the public `release`, which a program may override.
-"""
 
 
 def reserve(
@@ -263,8 +256,7 @@ def release(
     if flag("if_held", if_held):
         if lines is not None:
             raise InvalidRequest("if_held releases a whole reservation, so omit the lines.")
-        held, commits = own_commits.get()
-        operation = commands.ReleaseIfHeld(number, commits if held == number else 0, about)
+        operation = commands.ReleaseIfHeld(number, commits=0, about=about)
         return call_of(operation, options, last_reservation)
     if lines is None:
         return call_of(commands.Release(number, about), options, last_reservation)

@@ -127,8 +127,8 @@ class PastCommand(msgspec.Struct, frozen=True, gc=False):
     facts: tuple[EntryFacts | None, ...] = ()
     """The server's facts: one element for each ledger entry, or one that all entries share.
 
-    There are none if the entries need none, if the server is older than release 0.5, or if the
-    command is so large that they did not fit into the response.
+    There are none if the entries need none, or if the command is so large that they did not fit
+    into the response.
     """
 
     @property

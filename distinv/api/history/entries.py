@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 from functools import cache, partial
 from typing import Any
 
@@ -15,7 +14,6 @@ from distinv.api.backend import Backend
 from distinv.api.many_lists import rows_of_each
 from distinv.api.query_builders import PreparedQuery
 from distinv.api.values import ledger_entries_of
-from distinv.errors import InvalidRequest, VersionMismatch
 from distinv.inventory.protocol.queries import EntryKey, FormerUnitsQuery, LedgerPage, Measure
 from distinv.model import Item, LedgerEntry, Page
 
@@ -51,7 +49,7 @@ async def items_at_booking(
     """Return each entry's item, with its current name, and with the entry's unit and scale.
 
     `items` has the current items, and a deleted one with the version 0. A query is needed only if
-    an item has changed since. A server older than release 0.5 leaves the current units.
+    an item has changed since.
     """
     doubtful = [entry for entry in entries if _has_changed(items[entry.sku], entry.seq)]
     measures = iter(await _former_measures(backend, doubtful, timeout))
@@ -59,7 +57,7 @@ async def items_at_booking(
     booked = []
     for entry in entries:
         item = items[entry.sku]
-        if _has_changed(item, entry.seq) and (measure := next(measures, None)):
+        if _has_changed(item, entry.seq) and (measure := next(measures)):
             item = former_item(item.sku, item.name, *measure)
         booked.append(item)
     return booked
@@ -73,16 +71,15 @@ def _has_changed(item: Item, seq: int) -> bool:
 async def _former_measures(
     backend: Backend, entries: list[LedgerEntry], timeout: Timeout
 ) -> list[Measure | None]:
-    """Return an element for each entry. The list ends early at a server older than release 0.5."""
+    """Return an element for each entry."""
     keys = [
         EntryKey(entry.seq, entry.sku, entry.location, entry.delta, entry.on_hand_after)
         for entry in entries
     ]
     measures: list[Measure | None] = []
-    with suppress(InvalidRequest, VersionMismatch):
-        for start in range(0, len(keys), paging.PAGE_ROWS):
-            query = FormerUnitsQuery(tuple(keys[start : start + paging.PAGE_ROWS]))
-            measures += await backend.query(
-                PreparedQuery(query, lambda answer: answer.measures, {"timeout": timeout})
-            )
+    for start in range(0, len(keys), paging.PAGE_ROWS):
+        query = FormerUnitsQuery(tuple(keys[start : start + paging.PAGE_ROWS]))
+        measures += await backend.query(
+            PreparedQuery(query, lambda answer: answer.measures, {"timeout": timeout})
+        )
     return measures

@@ -79,10 +79,7 @@ def _is_explicit(operation: Reverse | ReverseLines) -> bool:
     meaning = reasons.meaning_of(about.reason)
     if meaning == reasons.CORRECTION or isinstance(about.stated_time, NeverLate):
         return True
-    if about.stated_time is not None:
-        return meaning == reasons.RETURNED
-    # A count absorbs an undated "Returned" only if the servers are too old to understand it.
-    return about.reason == reasons.RETURNED
+    return meaning == reasons.RETURNED
 
 
 async def _sale_warning(

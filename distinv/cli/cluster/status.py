@@ -27,7 +27,6 @@ STATUS_TIMEOUT_S = 5.0
 """Default timeout for a status request without `--digest`."""
 SHOWN = 16
 """Number of digits of the state digest in the table. `--json` prints them all."""
-NOT_CHECKED = "commits were not tested, because the leader runs an older release"
 
 
 def add_to(commands: Commands) -> None:
@@ -62,9 +61,8 @@ def run(options: argparse.Namespace) -> int:
     if timeout is None and not options.digest:
         timeout = STATUS_TIMEOUT_S
     if options.check:
-        seq, committed = with_client(options, lambda client: _check(client, timeout))
-        caveat = "" if committed else f"; {NOT_CHECKED}"
-        line = f"ok: cluster {options.cluster} is serving at seq {seq}{caveat}"
+        seq = with_client(options, lambda client: _check(client, timeout))
+        line = f"ok: cluster {options.cluster} is serving at seq {seq}"
         return show_lines(options, {"status": "ok", "seq": seq}, line)
     found = with_client(
         options, lambda client: client.cluster(digest=options.digest, timeout=timeout)
@@ -76,16 +74,17 @@ def run(options: argparse.Namespace) -> int:
     return DONE if found.leader else UNAVAILABLE
 
 
-async def _check(client: InventoryClient, timeout: float | None) -> tuple[int, bool]:
+async def _check(client: InventoryClient, timeout: float | None) -> int:
     """Check that the cluster can read and commit, and has intact stores and no namesake.
 
-    Return the current seq, and whether the leader supports the commit test.
+    Return the current seq.
     """
     page = await client.list_items(limit=1, timeout=timeout)
     status = await client.cluster(digest=False, timeout=timeout)
     if problems := (*status.namesakes, *status.store_problems):
         raise Unavailable(f"{'; '.join(problems)}. Run `distinv doctor`.")
-    return page.as_of, await client.check_commits(timeout=timeout)
+    await client.check_commits(timeout=timeout)
+    return page.as_of
 
 
 def show(found: ClusterStatus, *, digest: bool = False) -> None:

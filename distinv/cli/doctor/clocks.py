@@ -20,7 +20,7 @@ def check_clocks(members: Sequence[StatusReply]) -> list[Finding]:
 
     The comparison is accurate to a few seconds, the time it takes to collect the replies.
     """
-    leaders = [member for member in members if member.role == "leader" and member.clock_us]
+    leaders = [member for member in members if member.role == "leader"]
     if not leaders:
         return []
     leader = max(leaders, key=lambda reply: reply.ballot)
@@ -44,7 +44,7 @@ def check_clocks(members: Sequence[StatusReply]) -> list[Finding]:
         )
     for member in members:
         off_us = member.clock_us - leader.clock_us
-        if member.clock_us and abs(off_us) > CLOCKS_DIFFER_US:
+        if abs(off_us) > CLOCKS_DIFFER_US:
             where = "ahead of" if off_us > 0 else "behind"
             found.append(
                 bad(

@@ -7,7 +7,7 @@ import logging
 from functools import partial
 from typing import TYPE_CHECKING
 
-from distinv.cli.cluster.status import NOT_CHECKED, STATUS_TIMEOUT_S
+from distinv.cli.cluster.status import STATUS_TIMEOUT_S
 from distinv.cli.connection import with_client
 from distinv.cli.help import describe_default
 from distinv.cli.options import (
@@ -110,12 +110,12 @@ async def _check_commits(
 
     If there is no leader, return no findings, because other checks report that problem.
     """
-    from distinv.cli.doctor.findings import bad, note
+    from distinv.cli.doctor.findings import bad
 
     if not any(reply.leader for reply in replies):
         return []
     try:
-        was_tested = await client.check_commits(timeout=timeout)
+        await client.check_commits(timeout=timeout)
     except Unavailable as error:
         return [
             bad(
@@ -126,7 +126,7 @@ async def _check_commits(
         ]
     except DistinvError as error:
         return [bad(f"cannot check commits: {error}")]
-    return [] if was_tested else [note(NOT_CHECKED)]
+    return []
 
 
 async def _poll_status(client: InventoryClient, seconds: float) -> list[StatusReply]:

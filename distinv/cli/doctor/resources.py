@@ -7,7 +7,6 @@ from collections.abc import Sequence
 from distinv._util.times import format_time
 from distinv.cli.doctor.findings import Finding, bad, note, warning
 from distinv.client.status_assembly import describe_use, low_disk, put_back, store_problems
-from distinv.config import KEYS_MAX_BEFORE_PROTOCOL_3
 from distinv.model import datetime_of
 from distinv.wire.messages import StatusReply
 from distinv.wire.shared_limits import LimitUse
@@ -67,8 +66,6 @@ _REJECTED_AND_REMEDY = {
 def explain_filling_limit(use: LimitUse) -> Finding:
     # A later release may report further limits.
     rejected, remedy = _REJECTED_AND_REMEDY.get(use.name, ("some commands", "Reduce its use"))
-    if (use.name, use.maximum) == ("keys_max", KEYS_MAX_BEFORE_PROTOCOL_3):
-        remedy = "Unless you set this limit yourself, upgrade all servers to remove it"
     advice = f"{remedy}, or raise the limit with `distinv limits {use.name}=N`"
     if 100 * use.used >= _FULL_PERCENT * use.maximum:
         return bad(f"{describe_use(use)}, so {rejected} can be rejected. {advice}")

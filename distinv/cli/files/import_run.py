@@ -13,10 +13,10 @@ from typing import Any, NamedTuple
 
 from attrs import evolve
 
-from distinv.cli.compat.remembered import load_old_mappings
 from distinv.cli.connection import with_client
 from distinv.cli.files.confirming import Dialog, Unattended
 from distinv.cli.files.remembering import NextFile, Remembered
+from distinv.cli.migrations.remembered import load_old_mappings
 from distinv.cli.output import say
 from distinv.cli.progress import progress_bar
 from distinv.errors import AnswerNeeded, InvalidRequest, StorageError

@@ -15,7 +15,11 @@ from urllib.parse import quote
 
 from attrs import evolve, frozen
 
-from distinv.cli.compat.remembered import GUESSED_FROM_CELLS, load_old_mappings, unrecorded_roles
+from distinv.cli.migrations.remembered import (
+    GUESSED_FROM_CELLS,
+    load_old_mappings,
+    unrecorded_roles,
+)
 from distinv.errors import InvalidRequest
 from distinv.files.parsing.encodings import is_valid
 from distinv.files.parsing.workbook import sheets

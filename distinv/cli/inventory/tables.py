@@ -41,11 +41,6 @@ _RESERVATION_COLUMNS = (
 _OPTIONAL_COLUMNS = frozenset({"waiting", "shortfall", "superseded", "barcodes", "occurred_at"})
 """Columns that `show` prints only if a row has a value for them."""
 _OPEN_STATES = ("held", "committed", "waiting")
-_ABOUT_CLAIMS = (
-    "note: open units with a reference distinv-till:NAME:NUMBER are sold, but not in the books. "
-    "Do not commit or fulfill them. Enter the missing delivery or count the item, and the till "
-    "books them."
-)
 
 
 def show(
@@ -156,8 +151,6 @@ def print_reservations(options: argparse.Namespace, reservations: Sequence[Reser
 
     Once any units have been shipped, the table also shows how many, and how many are still open.
     """
-    from distinv.api.compat.till_claims import is_open_claim
-
     rows = []
     items = []
     for each in reservations:
@@ -179,5 +172,3 @@ def print_reservations(options: argparse.Namespace, reservations: Sequence[Reser
         [[row[at] for at in shown] for row in rows],
         items,
     )
-    if any(map(is_open_claim, reservations)):
-        say(_ABOUT_CLAIMS)

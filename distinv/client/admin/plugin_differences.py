@@ -1,7 +1,6 @@
 """Differences between the servers' elections and multicasts, for `status` and `doctor`.
 
-Servers on a shared log use neither kind of plugin, so only their failures count. Whatever a server
-of an earlier release does not report is ignored.
+Servers on a shared log use neither kind of plugin, so only their failures count.
 """
 
 from __future__ import annotations

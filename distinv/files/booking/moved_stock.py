@@ -14,7 +14,7 @@ from pathlib import Path
 from distinv._util.messages import Message
 from distinv.api import calls, paging, query_builders
 from distinv.api.backend import Backend
-from distinv.errors import InvalidRequest, PermissionDenied, UnknownItem, VersionMismatch
+from distinv.errors import InvalidRequest, PermissionDenied, UnknownItem
 from distinv.files.export.exporting import COLUMNS
 from distinv.files.reading.table import Table
 from distinv.import_report import ImportReport
@@ -27,7 +27,7 @@ LEAVES_HISTORY = Message(
 )
 
 _LABEL = "moved-from-another-inventory"
-"""A barcode of the layout record. Older clients would reject a change to its name or attributes."""
+"""A barcode of the layout record, whose name and attributes clients require to stay the same."""
 _KEEPER_SKU = "moved"
 """The partition that would own this SKU has the label."""
 
@@ -71,12 +71,12 @@ def _is_export(path: Path, table: Table) -> bool:
 
 
 async def record_move(backend: Backend, table: Table, report: ImportReport) -> None:
-    """Label the layout record, unless it is missing, or the credential or a server forbids it."""
+    """Label the layout record, unless it is missing, or the credential forbids it."""
     if not backend.is_partitioned:
         return
     if table.kind == "items" and not report.new_items:
         return  # A new shop has edited its own export.
-    with suppress(UnknownItem, PermissionDenied, InvalidRequest, VersionMismatch):
+    with suppress(UnknownItem, PermissionDenied, InvalidRequest):
         if not await was_moved(backend):
             keeper = backend.cluster_of(_KEEPER_SKU)
             await keeper.send(calls.put_item(LAYOUT_SKU, barcodes=[_LABEL]), None)

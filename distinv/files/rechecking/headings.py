@@ -9,8 +9,8 @@ from attrs import evolve, frozen
 
 from distinv._util.messages import Message
 from distinv.errors import InvalidRequest
-from distinv.files.compat.unknown_origins import guess_would_read
 from distinv.files.export.exporting import is_shortfall_column
+from distinv.files.migrations.unknown_origins import guess_would_read
 from distinv.files.parsing.cells import Rows
 from distinv.files.questions import answer, asking
 from distinv.files.reading.columns import Columns, labels_of, positions_of

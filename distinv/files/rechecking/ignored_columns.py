@@ -5,7 +5,7 @@ The origin of each `ignore` decides what follows from a doubt:
 - A decision is never doubted.
 - A guess raises the question that an import without a layout would raise.
 - An entry of unknown origin may be the answer to that very question.
-  See `files.compat.unknown_origins`.
+  See `files.migrations.unknown_origins`.
 """
 
 from __future__ import annotations
@@ -13,9 +13,9 @@ from __future__ import annotations
 from attrs import evolve
 
 from distinv._util.messages import Message
-from distinv.files.compat.unknown_origins import is_likely_accident
 from distinv.files.doubts import UNUSED_COLUMN, is_acknowledged, stays_checked
 from distinv.files.export.exporting import is_shortfall_column
+from distinv.files.migrations.unknown_origins import is_likely_accident
 from distinv.files.reading.columns import Columns, positions_of
 from distinv.files.reading.row_reader import RowReader
 from distinv.files.reading.table import Table

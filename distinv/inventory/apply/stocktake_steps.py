@@ -1,4 +1,4 @@
-"""The steps of recording and applying a stocktake that `stocktake` shares with `compat`.
+"""The steps of recording and applying a stocktake that `stocktake` shares with `migrations`.
 
 Released logs replay through these functions. To change a rule, give the old protocols a copy first.
 """

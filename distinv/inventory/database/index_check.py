@@ -6,11 +6,11 @@ from collections.abc import Iterator
 
 from distinv._util.progress import tracked
 from distinv.config import Limits
-from distinv.inventory.compat.older_stores import keys_forgotten_to, table_problems
 from distinv.inventory.database.contents import Database, StoreState
 from distinv.inventory.database.replay import tracked_records
 from distinv.inventory.ledger.ledger_blocks import LedgerReader
 from distinv.inventory.ledger.ledger_index import LedgerIndex, key_use, references_of
+from distinv.inventory.migrations.older_stores import keys_forgotten_to, table_problems
 from distinv.inventory.protocol.history import KeyUse
 
 

@@ -4,8 +4,8 @@ Chains lead backward, so the walk to the start of a page can exceed the page's b
 then keeps the walk, and continues it for the next page. That request may reach another server, so
 the page also scans a part of the ledger. Its cursor therefore always advances.
 
-Some programs read only one page. So that they get as much as from release 0.4.0, each phase of a
-page also continues until it has covered commands with `Limits.page_scan_rows` lines in all.
+Some programs read only one page. Each phase of a page therefore also continues until it has covered
+commands with `Limits.page_scan_rows` lines in all.
 """
 
 from __future__ import annotations

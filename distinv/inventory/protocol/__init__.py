@@ -18,5 +18,5 @@ The code uses these words, besides those of `apply`:
 - A `Reason` in `rejections` is unrelated. It is the stored code of a rejection.
 
 On a first reading, skip `compatibility`, `tolerant` and `refusals` (other releases), `barcodes`
-and `gtins` (scanned codes), `ownership` (partitions), `split_sheets` and `till_references`.
+and `gtins` (scanned codes), `ownership` (partitions) and `split_sheets`.
 """

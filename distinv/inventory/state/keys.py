@@ -16,9 +16,9 @@ from typing import NamedTuple
 
 from distinv.config import KEYS_MAX_BEFORE_PROTOCOL_3, NO_KEY_LIMIT, Limits
 from distinv.errors import StoreDamaged
-from distinv.inventory.compat.older_stores import keys_forgotten_to
 from distinv.inventory.database.contents import StoreState
 from distinv.inventory.ledger.ledger_index import expiry_cutoff, key_hash, key_use
+from distinv.inventory.migrations.older_stores import keys_forgotten_to
 from distinv.inventory.state.key_filter import KeyFilter
 from distinv.inventory.state.tables import Tables
 

@@ -13,8 +13,8 @@ import msgspec
 from msgspec.structs import astuple
 
 from distinv.errors import StoreDamaged
-from distinv.inventory.compat.protocol_2 import PROTOCOL_2_FIELDS, in_protocol_2
 from distinv.inventory.database.table import Row, Table
+from distinv.inventory.migrations.protocol_2 import PROTOCOL_2_FIELDS, in_protocol_2
 from distinv.inventory.protocol.outcomes import CountRow, ReservationRow, without_empty_memo
 from distinv.inventory.protocol.rejections import Reason
 from distinv.inventory.state.horizon import NO_HORIZON
@@ -31,8 +31,8 @@ _MISSING = {
 def encode_row(row: ReservationRow | CountRow) -> bytes:
     """Return the stored form of a row.
 
-    The fields of later protocols are omitted if none is used. Servers of earlier releases therefore
-    store the same bytes, and compute the same state digest.
+    The fields of later protocols are omitted if none is used. An old log therefore still gives the
+    same bytes, and the same state digest.
     """
     if isinstance(row, CountRow):
         is_new = any(line.seq or line.superseded for line in row.lines)

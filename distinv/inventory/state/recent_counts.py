@@ -27,7 +27,7 @@ class RecentCounts:
         if tables.database.state.protocol < Since.ORDERS:
             raise InvalidRequest(
                 "`since` needs the times of counts, which are not stored before protocol 3. "
-                "Upgrade all servers."
+                "The cluster leaves that protocol with its next command."
             )
         self._last_counts = tables.last_counts
         self._location = location

@@ -6,7 +6,6 @@ from heapq import heapify, heappop, heappush
 
 import msgspec
 
-from distinv.inventory.compat.waiting_claims import WaitingClaims
 from distinv.inventory.database.contents import Database, RepeatedCommits
 from distinv.inventory.protocol.outcomes import ReservationRow, State
 from distinv.inventory.state.numbered import NumberedTable
@@ -27,7 +26,6 @@ class ReservationTable:
         self._collect()
         self.lines = sum(row.weight for row in self.rows.live.values())
         """Total number of lines in open reservations, including the weight of their memos."""
-        self.waiting_claims = WaitingClaims(self.rows.live.values())
         self.repeated: RepeatedCommits | None = None
         """None before protocol 4."""
 
@@ -56,11 +54,9 @@ class ReservationTable:
         """Insert or replace a reservation."""
         if (before := self.rows.live.get(row.id)) is not None:
             self.lines -= before.weight
-            self.waiting_claims.count(before, -1)
         self.rows.put(row)
         if row.id in self.rows.live:
             self.lines += row.weight
-            self.waiting_claims.count(row, 1)
         if row.state == State.HELD:
             heappush(self.deadlines, (row.deadline_us, row.id))
             if len(self.deadlines) > 2 * len(self.rows.live) + _SLACK:
@@ -73,7 +69,6 @@ class ReservationTable:
         else:
             created = self.rows.live[number]
             self.lines -= created.weight
-            self.waiting_claims.count(created, -1)
         self.rows.restore(number, row, last)
 
     def first(self) -> ReservationRow | None:

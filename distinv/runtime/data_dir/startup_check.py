@@ -18,7 +18,7 @@ from attrs import evolve
 from distinv.entry import SnapshotHead
 from distinv.errors import CorruptLog, StorageError, StoreDamaged
 from distinv.inventory.apply.machine import StateMachine
-from distinv.runtime.compat.older_data_dirs import learn_voters
+from distinv.runtime.migrations.older_data_dirs import learn_voters
 from distinv.runtime.snapshots import Snapshots
 from distinv.storage.api import BaseRecord, Recovered
 

@@ -26,7 +26,6 @@ from distinv.entry import Position
 from distinv.errors import ConfigError, CorruptLog, StorageError
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.file import sync_directory
-from distinv.runtime.compat.older_data_dirs import learn_voters_at_rest
 from distinv.runtime.data_dir.applied_file import applied_index
 from distinv.runtime.data_dir.keyring_file import KEYRING_FILE
 from distinv.runtime.data_dir.own_files import BACKUPS_DISK, JOURNAL, foreign_paths
@@ -42,6 +41,7 @@ from distinv.runtime.maintenance.stores import (
     store_in,
     summarize,
 )
+from distinv.runtime.migrations.older_data_dirs import learn_voters_at_rest
 from distinv.runtime.snapshots import STORE_FILE, FileSnapshots
 from distinv.storage.lock import LOCK_FILE, locked, locked_for_reading
 from distinv.storage.tail import Tail, read_tail

@@ -24,12 +24,12 @@ from distinv._util.times import format_time
 from distinv.api.arguments import time_us_of
 from distinv.entry import EntryKind, make_entry
 from distinv.errors import ConfigError, StorageError
-from distinv.inventory.compat.older_stores import keys_forgotten_to
 from distinv.inventory.database.contents import Database, StoreState, read_state
 from distinv.inventory.database.replay import Replay, tracked_records
 from distinv.inventory.database.schema import open_second
 from distinv.inventory.database.scrub import drop_checksums
 from distinv.inventory.ledger.ledger_blocks import LAST_SEQ, LedgerReader
+from distinv.inventory.migrations.older_stores import keys_forgotten_to
 from distinv.inventory.protocol.history import Kind
 from distinv.inventory.protocol.outcomes import CountRow, ReservationRow
 from distinv.inventory.state.horizon import Horizon, Salvage

@@ -20,9 +20,6 @@ strategies have the same name and were selected by the same switch, or by none. 
 5. If a peer misses an entry that was left to the strategy, the core resends it and the strategy
    gets `on_peer_lost`. If that keeps happening, a warning names the strategy.
 
-A server before protocol 3 names no instance, and cannot take part in a cluster that has switched.
-It counts as using the same strategy until it misses entries.
-
 Safety does not depend on this choice. If a message is lost or overtaken when a peer changes paths,
 the follower rejects the next one, and the leader resends the entries.
 """
@@ -117,10 +114,8 @@ class Multicaster:
         label = (f"{name}#{switches}" if switches else name)[-_NAME_CHARS_MAX:]
         self.report = "" if self.strategy is None else label
         """The value of `HeartbeatAck.multicast`, unless the strategy fails."""
-        # None is the report of a server before protocol 3, which names no instance.
-        self._same = (label, None)
-        """The reports of the peers that the strategy serves."""
-        self._switches = switches
+        self._label = label
+        """The report of the peers that the strategy serves."""
         self._instance = (switches << 32 | crc32(name.encode())) & NUMBER_MAX
         self._reported: dict[NodeId, str | None] = {}
         """The latest `HeartbeatAck.multicast` from each connected peer."""
@@ -135,7 +130,7 @@ class Multicaster:
 
     def replace(self, strategy: Multicast | None, name: str, switches: int, now: int) -> None:
         """Continue with a new instance, or over the links if `strategy` is None."""
-        served = [peer for peer, report in self._reported.items() if report in self._same]
+        served = [peer for peer, report in self._reported.items() if report == self._label]
         try:
             self._use(strategy, name, switches)
         except Exception as error:  # Even a plugin's attributes can raise.
@@ -166,7 +161,7 @@ class Multicaster:
             )
 
     def _serves(self, peer: NodeId) -> bool:
-        return self._reported.get(peer, "") in self._same and peer not in self._down
+        return self._reported.get(peer) == self._label and peer not in self._down
 
     def send(self, peers: Sequence[NodeId], message: Append, now: int) -> None:
         body = encode(message)
@@ -198,11 +193,8 @@ class Multicaster:
         and otherwise from the group.
         """
         strategy, body = self.strategy, message.body
-        # Invariant 2. A server before protocol 3 sends the instance 0, which is accepted unless the
-        # cluster has switched.
-        is_older_accepted = not message.instance and not self._switches
-        if message.instance != self._instance and not is_older_accepted:
-            return
+        if message.instance != self._instance:
+            return  # Invariant 2.
         if strategy is not None:
             self._call_strategy(
                 "on_message", lambda: strategy.on_message(incoming.peer, body, now), now
@@ -217,12 +209,9 @@ class Multicaster:
         if type(message) is AppendAck:
             self._on_ack(peer, message, now)
         elif type(message) is HeartbeatAck:
-            was_served = self._reported.get(peer, "") in self._same
-            # A server before protocol 3 always reports None. That must not replace the "" with
-            # which `_on_mismatch` has taken it off the strategy.
-            if message.multicast is not None or peer not in self._reported:
-                self._reported[peer] = message.multicast
-            if was_served and message.multicast not in self._same:
+            was_served = self._reported.get(peer) == self._label
+            self._reported[peer] = message.multicast
+            if was_served and message.multicast != self._label:
                 # Invariant 3: the peer has changed its strategy, and may have dropped the last
                 # message.
                 self._context.step(events.MulticastEnded(peer), now)
@@ -230,10 +219,6 @@ class Multicaster:
             self._on_mismatch(peer, message, now)
 
     def _on_mismatch(self, peer: NodeId, mismatch: AppendMismatch, now: int) -> None:
-        # A server before protocol 3 counts as using the same strategy only until its first miss.
-        if self._reported.get(peer, "") is None:
-            self._reported[peer] = ""  # The peer may be unable to read the strategy's messages.
-            return
         if not self._missed.on_mismatch(peer, mismatch, now):
             return
         misses = self._missed.misses_of(peer)

@@ -1,7 +1,7 @@
 """The condition of the other servers' stores, as their reports describe it.
 
 Every server sends a `StoreReport` at regular intervals. `repair.py` bases its decisions on a survey
-of these reports. A server of protocol 3 or earlier sends none.
+of these reports.
 """
 
 from __future__ import annotations

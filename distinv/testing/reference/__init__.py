@@ -9,5 +9,6 @@ definition of the inventory's rules. A good order is:
    `sourcing` chooses the locations of an order. `shortfalls` lets goods leave beyond the stock.
 3. `timeline` describes when things happened. `counting` and `shelf` relate movements to counts.
 4. `reversals` defines `reverse`, with `reversal_plan`, `corrections`, `allowances` and `undoing`.
-5. `compat.protocol_3` has the rules that protocol 4 replaced.
+
+The model has only the current rules. The tests pin logs for those of earlier protocols.
 """

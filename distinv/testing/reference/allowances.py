@@ -13,7 +13,6 @@ from distinv.testing.reference.declarations import is_movement_kind, is_sale_kin
 from distinv.testing.reference.quantities import LevelKey, Part, Parts
 from distinv.testing.reference.rejections import Rejection
 from distinv.testing.reference.state import Effects, ReversedTotal, State
-from distinv.wire.versions import Since
 
 
 def is_pure_sale(effects: Effects) -> bool:
@@ -41,8 +40,6 @@ def part_deltas(state: State, seq: int) -> Parts:
     A level's shipped part comes before its other part.
     """
     effects = state.history[seq]
-    if state.protocol < Since.ONE_COUNT_RULE:
-        return _net_deltas(effects)
     sold = shipped(effects)
     deltas: Parts = {}
     for key, net_delta in effects.booked.items():
@@ -52,17 +49,6 @@ def part_deltas(state: State, seq: int) -> Parts:
         has_nominal_units = any(key in nominal.units for nominal in effects.nominal)
         if other_delta or has_nominal_units:
             deltas[Part(key, is_shipped=False)] = other_delta
-    return deltas
-
-
-def _net_deltas(effects: Effects) -> Parts:
-    """Return a command's parts before protocol 4, which knew only the net change of each level."""
-    sold = shipped(effects)
-    deltas: Parts = {}
-    for key, delta in effects.booked.items():
-        if delta:
-            is_shipped = key in sold and delta < 0
-            deltas[Part(key, is_shipped)] = delta
     return deltas
 
 

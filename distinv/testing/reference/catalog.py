@@ -10,7 +10,6 @@ from distinv.testing.reference.declarations import COMMANDS, Draw, command, quer
 from distinv.testing.reference.rejections import Rejection, check_version, find
 from distinv.testing.reference.rows import Row, matching
 from distinv.testing.reference.state import FormerUnit, State, Unit
-from distinv.wire.versions import Since
 
 _CODES = ("036000291452", "0036000291452", " 036000291452", "4006381333931", "X-1", "07", "7")
 """One UPC-A in three spellings, an EAN-13, and codes in which a leading zero matters."""
@@ -67,7 +66,7 @@ def put_item(state: State, sku: str, if_version: int | None = None, **fields: An
 
 def _convert_reorder_point(state: State, sku: str, new_unit: Unit) -> None:
     """Keep the meaning of an item's reorder point when its unit is about to change."""
-    if sku not in state.reorder_points or state.protocol < Since.UNITS:
+    if sku not in state.reorder_points:
         return
     old_unit = state.unit(sku)
     if old_unit.name != new_unit.name:
@@ -141,9 +140,8 @@ def _retire_unit(state: State, sku: str) -> None:
     """
     if _has_stock(state, sku=sku):
         raise Rejection("item_not_empty")
-    if state.protocol >= Since.UNITS:
-        retired = FormerUnit(state.seq, state.unit(sku))
-        state.former_units[sku] = (*state.former_units.get(sku, ()), retired)
+    retired = FormerUnit(state.seq, state.unit(sku))
+    state.former_units[sku] = (*state.former_units.get(sku, ()), retired)
 
 
 # --- queries ----------------------------------------------------------------------------------

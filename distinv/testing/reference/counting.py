@@ -6,14 +6,12 @@ movement must not change `on_hand` again. `shelf` has the rule for counts and co
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
-from math import inf
+from collections.abc import Callable
 
 from distinv.testing.reference.quantities import LevelKey, Quantities
 from distinv.testing.reference.rows import Row, matching
 from distinv.testing.reference.state import NominalUnits, State
 from distinv.testing.reference.timeline import NOW, Event, Instant, Occurrence
-from distinv.wire.versions import Since
 
 _LATE_AFTER_US = 5 * 60 * 1_000_000
 """A younger request always changes `on_hand`, so that a slow clock cannot hide a sale."""
@@ -55,17 +53,10 @@ def movement_instant(state: State) -> Instant:
 
 def count_occurrence(state: State) -> Occurrence:
     """Return when the current operation's count happened."""
-    if state.protocol < Since.ORDERS:
-        return Occurrence(seq=0, time_us=-inf)  # These protocols did not date their counts.
-    if state.protocol < Since.ONE_COUNT_RULE:
-        occurred_us = state.about["occurred_at"]  # Protocol 3 ignored `late` for counts.
-        step = 0
-    else:
-        occurred_us = _stated_time(state)
-        step = state.step
+    occurred_us = _stated_time(state)
     if occurred_us is None or occurred_us > state.time_us:  # A count cannot lie in the future.
         occurred_us = state.time_us
-    return Occurrence(state.seq, occurred_us, step=step)
+    return Occurrence(state.seq, occurred_us, step=state.step)
 
 
 # --- counts -----------------------------------------------------------------------------------
@@ -86,9 +77,6 @@ def note_applied(state: State, keys: list[LevelKey]) -> None:
 def is_counted(state: State, key: LevelKey, movement: Occurrence) -> bool:
     """Return whether an applied count has seen a movement."""
     counts = state.applied_counts.get(key, ())
-    if movement.is_variance:
-        # A stocktake's variance is replaced by any count that is applied after it.
-        return any(movement.seq < count.applied_seq for count in counts)
     if movement == NOW:
         return False
     return any(movement.precedes(count.occurrence) for count in counts)
@@ -102,38 +90,21 @@ def uncounted(state: State, wanted: Quantities) -> Quantities:
 
     Only these change `on_hand`, and so only these must be in stock.
     """
-    return uncounted_at(state, wanted, dict.fromkeys(wanted, movement_occurrence(state)))
-
-
-def uncounted_at(
-    state: State, wanted: Quantities, occurrences: Mapping[LevelKey, Occurrence]
-) -> Quantities:
-    """Return the quantities that no count has seen, given when each of them moved."""
-    return {
-        key: quantity
-        for key, quantity in wanted.items()
-        if not is_counted(state, key, occurrences[key])
-    }
+    movement = movement_occurrence(state)
+    return {key: units for key, units in wanted.items() if not is_counted(state, key, movement)}
 
 
 def book(state: State, deltas: Quantities) -> None:
     """Book movements that happened at the time that the current operation states."""
     for key, delta in deltas.items():
         state.remember(key, Event(delta, (movement_instant(state),)))
-    book_at(state, deltas, dict.fromkeys(deltas, movement_occurrence(state)))
-
-
-def book_at(state: State, deltas: Quantities, occurrences: Mapping[LevelKey, Occurrence]) -> None:
-    """Book movements at given times. The caller has added their events to the history."""
-    actual = uncounted_at(state, deltas, occurrences)
+    actual = uncounted(state, deltas)
     enter_in_ledger(state, deltas, actual)
-    stated = movement_occurrence(state)
-    for key in deltas:
-        state.effects.occurrences[key] = Occurrence(state.seq, stated.time_us)
+    movement = movement_occurrence(state)
 
     def expect_movement(key: LevelKey, line: Row, counted: Occurrence) -> Row:
         # A movement from before an open line was counted explains a part of its variance.
-        if key in actual and occurrences[key].precedes(counted):
+        if key in actual and movement.precedes(counted):
             return expecting(line, actual[key])
         return line
 
@@ -189,8 +160,6 @@ def revise_open_lines(
     with_superseded: bool = False,
 ) -> None:
     """Replace each line of the open stocktakes by `revise(level, line, when it was counted)`."""
-    if state.protocol < Since.ORDERS:
-        return  # These protocols never changed a line after it was recorded.
     for stocktake in state.open_rows("counts"):
         lines = stocktake["lines"]
         if not with_superseded:

@@ -26,7 +26,6 @@ from distinv.testing.reference.rows import Row, matching
 from distinv.testing.reference.shortfalls import pay_off
 from distinv.testing.reference.sourcing import only_source
 from distinv.testing.reference.state import PastLevels, State
-from distinv.wire.versions import NEWEST_PROTOCOL, Since
 
 __all__ = ["OPENING", "Operation", "ReferenceModel", "Result", "all_pages", "build", "plain"]
 
@@ -80,8 +79,8 @@ class _KeyUse(NamedTuple):
 class ReferenceModel:
     """Executes commands in order, and predicts the result of every command and query."""
 
-    def __init__(self, limits: Limits | None = None, *, protocol: int = NEWEST_PROTOCOL) -> None:
-        self.state = State(limits or Limits(), protocol)
+    def __init__(self, limits: Limits | None = None) -> None:
+        self.state = State(limits or Limits())
         self.changes: list[Row] = []
         """All changes that a watch should report, without their resume tokens."""
         self._ready: list[int] = []
@@ -259,7 +258,7 @@ class ReferenceModel:
         """Report the last command or expiry to watches, and keep its levels for past queries."""
         state = self.state
         rows = {key: state.levels[key] for key in state.effects.moved}
-        state.past.append(PastLevels(state.seq, follows_seq, state.time_us, state.protocol, rows))
+        state.past.append(PastLevels(state.seq, follows_seq, state.time_us, rows))
         self.changes.append(watches.change_of(state))
 
     def _report_signals(self) -> None:
@@ -318,8 +317,7 @@ def _run(state: State, operations: Sequence[Operation]) -> Any:
     value = None
     for name, arguments in operations:
         about, own = _split(name, arguments)
-        if state.protocol >= Since.REASONS_IN_ANY_CASE:
-            about["reason"] = _booked_reason(name, about["reason"])
+        about["reason"] = _booked_reason(name, about["reason"])
         state.effects.given_reasons.append(about["reason"])
         if not about["reason"]:
             about["reason"] = _definition(name).reason

@@ -22,7 +22,6 @@ from distinv.testing.reference.quantities import (
 )
 from distinv.testing.reference.rejections import Rejection, check_within
 from distinv.testing.reference.state import Effects, State
-from distinv.wire.versions import Since
 
 
 @frozen
@@ -85,7 +84,7 @@ def _is_of_sale(state: State, original: Effects, asked: Quantities, goes_elsewhe
     if allowances.is_pure_sale(original):
         return True
     sold = allowances.shipped(original)
-    if not sold or state.protocol < Since.ONE_COUNT_RULE:
+    if not sold:
         return False
     if goes_elsewhere:
         return True
@@ -103,9 +102,7 @@ def _is_of_sale(state: State, original: Effects, asked: Quantities, goes_elsewhe
 
 def _is_exchange(state: State, original: Effects) -> bool:
     """Return whether a command that shipped goods also took some back."""
-    reasons = [reason for reason in original.given_reasons if reason]
-    if state.protocol >= Since.REASONS_IN_ANY_CASE:
-        reasons = [reason.lower() for reason in reasons]
+    reasons = [reason.lower() for reason in original.given_reasons if reason]
     return bool(original.undone) or "returned" in reasons
 
 
@@ -127,7 +124,7 @@ def _is_movement(state: State, of_sale: bool, goes_elsewhere: bool) -> bool:
 
 def _inherit_reference(state: State, sale: Effects) -> None:
     """Give a reversal without a reference that of its sale, if the sale has just one."""
-    if state.protocol < Since.ORDERS or state.about["reference"]:
+    if state.about["reference"]:
         return
     shipments = [operation for operation in sale.operations if is_sale_kind(operation["kind"])]
     references = {shipment["reference"] for shipment in shipments}

@@ -8,7 +8,6 @@
 from __future__ import annotations
 
 from distinv.testing.reference import allowances
-from distinv.testing.reference.compat import protocol_3
 from distinv.testing.reference.corrections import book_correction, reverses_counts
 from distinv.testing.reference.counting import book, uncounted
 from distinv.testing.reference.declarations import Draw, Operation, command, is_movement_kind
@@ -19,7 +18,6 @@ from distinv.testing.reference.rows import Row
 from distinv.testing.reference.shortfalls import cover_or_check
 from distinv.testing.reference.state import Effects, NominalUnits, Origin, State
 from distinv.testing.reference.undoing import give_back
-from distinv.wire.versions import Since
 
 
 def _draw_reversal(draw: Draw, state: State) -> Row:
@@ -57,12 +55,6 @@ def reverse(
 ) -> None:
     """Undo the movements of an earlier command, or the part of them that `lines` name."""
     original = find(state.history, seq, "not_found")
-    if state.protocol < Since.ONE_COUNT_RULE:
-        reversal = plan_reversal(state, seq, lines, location, restock)
-        protocol_3.book_reversal(state, reversal)
-        _note_origin(state, Origin(seq, is_of_any_location=False))
-        _use_allowance(state, reversal)
-        return
     if allowances.is_pure_sale(original) and state.about["reason"] == "returned":
         _withdraw_plain_reversal(state, seq, lines)
     reversal = plan_reversal(state, seq, lines, location, restock)

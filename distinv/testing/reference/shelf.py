@@ -1,11 +1,11 @@
-"""The count rule of protocol 4 in the reference model.
+"""The count rule in the reference model.
 
 A level is its latest valid count, plus the movements that happened after that count. The order in
 which they were entered does not matter. A count is valid unless it has been reversed.
 
 `on_shelf` states this rule over a level's whole history. The store reads back only as far as it
 must, and rejects a command rather than guess. `_find_base` predicts these rejections, and the
-figure from which the store continues if the history has not always followed the rule. The store's
+figure from which the store continues after a plain `set_on_hand`. The store's
 limit on the length of a history is not modelled.
 """
 
@@ -30,7 +30,6 @@ from distinv.testing.reference.timeline import (
     Instant,
     Occurrence,
 )
-from distinv.wire.versions import Since
 
 
 class Outcome(NamedTuple):
@@ -73,8 +72,6 @@ def on_shelf(state: State, key: LevelKey, new: Sequence[Event]) -> int | None:
     """
     events: list[Event] = []
     for booking in state.bookings.get(key, ()):
-        if booking.protocol < Since.ONE_COUNT_RULE:
-            return None  # The level has not always followed the rule.
         events += booking.events
     events += new
     count = _latest_valid_count(events)
@@ -187,9 +184,8 @@ def _find_base(state: State, key: LevelKey, new: Sequence[Event]) -> _Base:
     unread = list(state.bookings.get(key, ()))
     events = list(new)
     net = state.net(key)
-    counts: AppliedCounts | None = state.applied_counts.get(key, ())  # None if unknown.
-    has_passed_count = False
-    while counts is None or not _is_still_valid(state, key, last_of(counts), events):
+    counts = state.applied_counts.get(key, ())
+    while not _is_still_valid(state, key, last_of(counts), events):
         latest = _latest_valid_count(events)
         if latest is not None and _happened_after(state, latest, unread):
             return _Base(latest.quantity, _only(latest), events)
@@ -202,8 +198,7 @@ def _find_base(state: State, key: LevelKey, new: Sequence[Event]) -> _Base:
         events = booked + events
         net = booking.net_before
         if any(event.count for event in booked):
-            counts = _counts_before(booking, counts, is_newest=not has_passed_count)
-            has_passed_count = True
+            counts = booking.counts_before
     return _Base(net, counts, events)
 
 
@@ -217,25 +212,6 @@ def _happened_after(state: State, count: Count, bookings: Sequence[Booking]) -> 
     return max(newest, end_of_archive) < count.when
 
 
-def _counts_before(
-    booking: Booking, after: AppliedCounts | None, *, is_newest: bool
-) -> AppliedCounts | None:
-    """Return a level's counts before a booking that changed them, or None if they are unknown.
-
-    `after` are the counts after the booking. `is_newest` says that no later booking changed them.
-    """
-    if booking.protocol >= Since.ONE_COUNT_RULE:
-        return booking.counts_before
-    # Protocol 3 remembered one earlier count, and forgot it when a count was reversed.
-    if not after or after[-1].applied_seq != booking.seq:
-        return None
-    if earlier := without_last(after):
-        return earlier
-    if is_newest:
-        return ()  # Nothing can have been forgotten yet, so this was the level's first count.
-    return None
-
-
 def _is_still_valid(
     state: State, key: LevelKey, base_count: Count | None, since: Sequence[Event]
 ) -> bool:
@@ -246,8 +222,6 @@ def _is_still_valid(
         return latest is None and not withdrawn
     if base_count.applied_seq in _withdrawn_seqs(since):
         return False
-    if any(count.rank > base_count.rank for count in withdrawn):
-        return False  # The figure was really based on a later count, which protocol 3 forgot.
     undone_overwrites = [event for event in since if event.undoes_overwrite]
     for event in _events_after(state, key, base_count, undone_overwrites):
         if event.instants[0].seq <= base_count.applied_seq:
@@ -268,26 +242,11 @@ def _withdrawn_older_counts(events: Sequence[Event]) -> list[Count]:
 
 
 def last_of(counts: AppliedCounts) -> Count | None:
-    """Return the count that was applied last, without its quantity.
-
-    Protocol 3 could apply an older count after a newer one. The newest time then holds.
-    """
+    """Return the count that was applied last, without its quantity."""
     if not counts:
         return None
     last = counts[-1]
-    time_us = max(count.occurrence.time_us for count in counts)
-    return Count(time_us, last.occurrence.seq, last.occurrence.step, last.applied_seq)
-
-
-def without_last(counts: AppliedCounts) -> AppliedCounts:
-    """Return the counts that protocol 3 falls back to if the last command's counts are withdrawn.
-
-    The store remembers just one earlier count. All earlier counts therefore get the seq of the last
-    of them, and a second withdrawal removes them together.
-    """
-    withdrawn_seq = counts[-1].applied_seq
-    earlier = [count for count in counts if count.applied_seq != withdrawn_seq]
-    return tuple(AppliedCount(earlier[-1].applied_seq, count.occurrence) for count in earlier)
+    return Count.of(last.occurrence, last.applied_seq)
 
 
 def _only(count: Count) -> AppliedCounts:
@@ -333,17 +292,16 @@ def applied(state: State, key: LevelKey, line: Row, occurrence: Occurrence) -> O
     """Return the effect of applying a counted line, without changing anything."""
     delta = 0 if line["superseded"] else line["variance"]
     counts = state.applied_counts.get(key, ())
-    # A plain `set_on_hand` is undated, and so is a count from before protocol 3.
+    # A plain `set_on_hand` is undated.
     if not occurrence.is_dated:
         return Outcome([Event(delta, (state.instant(),), overwrites=1)], delta, counts)
     count = Count.of(occurrence, state.seq, line["counted"])
     instant = Instant(count.time_us, count.seq, step=inf, is_late=True, count_step=count.step)
     events = [Event(delta, (instant,), overwrites=1, count=count)]
-    if state.protocol >= Since.ONE_COUNT_RULE:
-        # The store trusts the line's variance. The model prefers the rule, which tests that trust.
-        net = on_shelf(state, key, events)
-        if net is not None:
-            delta = net - state.net(key)
+    # The store trusts the line's variance. The model prefers the rule, which tests that trust.
+    net = on_shelf(state, key, events)
+    if net is not None:
+        delta = net - state.net(key)
     # A line that only a plain `set_on_hand` has superseded is still the level's latest count.
     last = last_of(counts)
     if not line["superseded"] or last is None or count > last:

@@ -27,7 +27,6 @@ from distinv.testing.reference.rejections import Rejection, find, shortage_row, 
 from distinv.testing.reference.rows import Row
 from distinv.testing.reference.state import State
 from distinv.testing.reference.timeline import NOW, Occurrence
-from distinv.wire.versions import Since
 
 _PLENTY = 10**18
 """The supply for a late sale that a count has seen. Such a sale needs no stock."""
@@ -119,8 +118,7 @@ def allocate(
     order = _Order(state, fixed, loose, listed, keep, occurrence)
     _check_names(order)
     plan = _choose_plan(order, split)
-    if state.protocol >= Since.ONE_COUNT_RULE:
-        _check_origin_certain(order, plan)
+    _check_origin_certain(order, plan)
     if short := shortages(fixed, order.supply) + plan.shortages:
         raise Rejection("insufficient_stock", shortages=short)
     return plan.taken
@@ -180,8 +178,6 @@ def _take_from(order: _Order, locations: list[str]) -> _Plan:
 def _is_implausible_origin(order: _Order, key: LevelKey) -> bool:
     """Return whether a counted level never had the item, while another counted level had it."""
     state = order.state
-    if state.protocol < Since.ONE_COUNT_RULE:
-        return False
     if not order.is_counted(key) or _was_stocked(state, key):
         return False
     sku, _ = key

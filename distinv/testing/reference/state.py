@@ -49,7 +49,6 @@ class Recording(NamedTuple):
 
     unit: Unit
     occurrence: Occurrence
-    protocol: int
 
 
 class Signals(NamedTuple):
@@ -93,7 +92,6 @@ class PastLevels(NamedTuple):
     follows_seq: bool
     """Whether this is an expiry that shares the seq of the command before it."""
     time_us: int
-    protocol: int
     rows: dict[LevelKey, Row]
 
 
@@ -109,8 +107,6 @@ class Effects:
     """Like `moved`, but without the entries of the `DERIVED_KINDS`."""
     unsettled: dict[LevelKey, None] = Factory(dict)
     """The short levels that the current operation has touched, as an ordered set."""
-    occurrences: dict[LevelKey, Occurrence] = Factory(dict)
-    """When the last movement of each level happened."""
     implied: list[Row] = Factory(list)
     """Like `operations`, for the movements that the store adds to a command."""
     given_reasons: list[str | None] = Factory(list)
@@ -146,7 +142,6 @@ class State:
     """The tables of the reference model, with helper methods that several operations use."""
 
     limits: Limits
-    protocol: int
     seq: int = 0
     time_us: int = 0
     actor: str = ""
@@ -347,7 +342,7 @@ class State:
         else:
             earlier = bookings
             counts = self.applied_counts.get(key, ())
-            booking = Booking(self.time_us, self.seq, self.protocol, self.net(key), counts)
+            booking = Booking(self.time_us, self.seq, self.net(key), counts)
         self.bookings[key] = (*earlier, booking._replace(events=booking.events + events))
 
     def move(self, deltas: Quantities, **overrides: Any) -> None:

@@ -7,16 +7,12 @@ line is *superseded* once a newer figure for its level exists, and then changes 
 
 from __future__ import annotations
 
-import re
 from collections.abc import Sequence
 
 from distinv.model import MAIN, Line
-from distinv.testing.reference.compat import protocol_3
 from distinv.testing.reference.counting import (
     count_line,
     count_occurrence,
-    is_counted,
-    movement_occurrence,
     note_applied,
     note_count,
     put_count,
@@ -34,11 +30,10 @@ from distinv.testing.reference.quantities import (
 from distinv.testing.reference.rejections import Rejection, check_enough, check_version, find
 from distinv.testing.reference.reservations import end
 from distinv.testing.reference.rows import Row, matching
-from distinv.testing.reference.shelf import Outcome, applied, compared, last_of, settle
+from distinv.testing.reference.shelf import Outcome, applied, compared, settle
 from distinv.testing.reference.shortfalls import cover, missing_by_count
 from distinv.testing.reference.state import Recording, State
 from distinv.testing.reference.stock import list_levels
-from distinv.wire.versions import Since
 
 
 def _draw_count(draw: Draw, state: State) -> Row:
@@ -101,8 +96,6 @@ def _add_to_line(state: State, count: int, line: Row, more: int) -> Row:
 
 def _at_earliest_shelf(state: State, count: int, key: LevelKey, line: Row) -> Row:
     """Date a line by the shelf that is being added, if that is earlier and can be compared."""
-    if state.protocol < Since.EARLIEST_SHELF:
-        return line
     occurrence = count_occurrence(state)
     if occurrence.time_us >= state.recordings[count, line["sku"]].occurrence.time_us:
         return line
@@ -118,12 +111,9 @@ def _record_line(state: State, count: int, key: LevelKey, counted: int) -> Row:
     """Note how and when a level was counted, and return its line."""
     sku, _ = key
     occurrence = count_occurrence(state)
-    state.recordings[count, sku] = Recording(state.unit(sku), occurrence, state.protocol)
+    state.recordings[count, sku] = Recording(state.unit(sku), occurrence)
     line = count_line(sku, counted, expected=state.net(key))
-    if state.protocol >= Since.ONE_COUNT_RULE:
-        return compared(state, key, line, occurrence)
-    # Earlier protocols compared even a back-dated count with the present stock.
-    return line | {"superseded": is_counted(state, key, movement_occurrence(state))}
+    return compared(state, key, line, occurrence)
 
 
 def _draw_removal(draw: Draw, state: State) -> Row:
@@ -156,7 +146,6 @@ def apply_count(
 ) -> None:
     """Add the variances of a stocktake to the stock, and end the stocktake."""
     check_version(_open_stocktake(state, count), if_version)
-    _upgrade_lines(state, state.counts[count])
     stocktake = state.counts[count]
     valid_lines = matching(stocktake["lines"], superseded=False)
     superseded_lines = matching(stocktake["lines"], superseded=True)
@@ -171,17 +160,12 @@ def apply_count(
     _free_missing_units(state, missing, on_shortage)
     cover(state, negated(variances))
 
-    booked_lines = list(valid_lines)
-    if state.protocol >= Since.ONE_COUNT_RULE:
-        # A superseded count enters the history too, and applies if the newer figure is reversed.
-        booked_lines += [line for line in superseded_lines if _is_usable(state, stocktake, line)]
-    outcomes = _book_lines(state, stocktake, booked_lines)
+    # A superseded count enters the history too, and applies if the newer figure is reversed.
+    usable_lines = [line for line in superseded_lines if _is_usable(state, stocktake, line)]
+    outcomes = _book_lines(state, stocktake, valid_lines + usable_lines)
     put_count(state, stocktake | {"state": "applied"}, reported=superseded_lines)
     state.effects.superseded += superseded_lines
-    if state.protocol >= Since.ONE_COUNT_RULE:
-        settle(state, outcomes)
-    else:
-        protocol_3.settle_stocktake(state, count, variances)
+    settle(state, outcomes)
 
 
 def _free_missing_units(state: State, missing: Quantities, on_shortage: str) -> None:
@@ -193,11 +177,11 @@ def _free_missing_units(state: State, missing: Quantities, on_shortage: str) -> 
     def uncommitted(key: LevelKey) -> int:
         return int(state.on_hand(key) - state.level(key)["committed"])
 
-    if state.protocol >= Since.ORDERS:  # The error blames commitments only where there are some.
-        without_commitments = {
-            key: units for key, units in missing.items() if not state.level(key)["committed"]
-        }
-        check_enough(without_commitments, uncommitted)
+    # The error blames commitments only where there are some.
+    without_commitments = {
+        key: units for key, units in missing.items() if not state.level(key)["committed"]
+    }
+    check_enough(without_commitments, uncommitted)
     check_enough(missing, uncommitted, "count_below_committed")
     if on_shortage == "release_held":
         for held in sorted(state.held(), key=lambda row: row["id"], reverse=True):
@@ -220,54 +204,16 @@ def _book_lines(state: State, stocktake: Row, lines: list[Row]) -> dict[LevelKey
     return outcomes
 
 
-def _upgrade_lines(state: State, stocktake: Row) -> None:
-    """Compare the lines from before an upgrade again, where protocol 4 may judge them otherwise."""
-    if state.protocol < Since.ONE_COUNT_RULE:
-        return
-    changed = []
-    for line in stocktake["lines"]:
-        recording = state.recordings[stocktake["id"], line["sku"]]
-        if _may_be_misjudged(state, line, recording) and _is_usable(state, stocktake, line):
-            key = line["sku"], stocktake["location"]
-            upgraded = compared(state, key, line, recording.occurrence)
-            if upgraded != line:
-                changed.append(upgraded)
-    if changed:
-        put_lines(state, stocktake, changed)
-
-
-def _may_be_misjudged(state: State, line: Row, recording: Recording) -> bool:
-    """Return whether a line is from before protocol 4, and is superseded or may be back-dated."""
-    if recording.protocol >= Since.ONE_COUNT_RULE:
-        return False
-    if line["superseded"]:
-        return True
-    recording_command = state.history.get(int(recording.occurrence.seq))
-    if recording_command is None:
-        return True  # The command is archived, so its time cannot be compared with the count's.
-    return recording_command.time_us != recording.occurrence.time_us
-
-
 def _is_usable(state: State, stocktake: Row, line: Row) -> bool:
     """Return whether the count rule can place a line in the history of its level.
 
-    The line needs a date of its own, and the level must still exist in the same unit.
+    The level must still exist in the same unit.
     """
     sku = line["sku"]
     location = stocktake["location"]
-    recording = state.recordings[stocktake["id"], sku]
-    occurrence = recording.occurrence
-    if not occurrence.is_dated:
-        return False
     if sku not in state.items or location not in state.locations:
         return False
-    if recording.unit != state.unit(sku):
-        return False
-    last = last_of(state.applied_counts.get((sku, location), ()))
-    if last is None:
-        return True
-    # Protocol 3 gave all counts of one command the same date, so their order is unknown.
-    return last.when != (occurrence.time_us, occurrence.seq) or last.step != occurrence.step
+    return state.recordings[stocktake["id"], sku].unit == state.unit(sku)
 
 
 @command(_draw_count, after="open_count")
@@ -286,12 +232,7 @@ def _open_stocktake(state: State, count: int) -> Row:
 
 def _check_unit(state: State, count: int, sku: str) -> None:
     """Reject if an item's unit has changed since its line was recorded."""
-    recording = state.recordings[count, sku]
-    if recording.protocol >= Since.UNITS:
-        has_changed = recording.unit != state.unit(sku)
-    else:  # These protocols stored only the scale with a line.
-        has_changed = recording.unit.scale != state.unit(sku).scale
-    if has_changed:
+    if state.recordings[count, sku].unit != state.unit(sku):
         raise Rejection("stale_version", current=state.items[sku]["version"])
 
 
@@ -315,16 +256,5 @@ def list_uncounted(state: State, count: int, prefix: str = "") -> list[Row]:
     stocktake = get_count(state, count)
     counted_skus = {line["sku"] for line in stocktake["lines"]}
     levels = list_levels(state, prefix, stocktake["location"])
-    return [row for row in levels if _needs_count(state, row) and row["sku"] not in counted_skus]
-
-
-def _needs_count(state: State, level: Row) -> bool:
-    """Return whether a level has stock, or units that are sold but not in the books."""
-    if level["on_hand"] or level["shortfall"]:
-        return True
-    # A till of 0.7.0 claims such units with a backorder.
-    for backorder in matching(state.open_rows("reservations"), state="waiting"):
-        is_claim = re.fullmatch("distinv-till:[^:]+:.+", backorder["reference"] or "")
-        if is_claim and matching(backorder["lines"], sku=level["sku"], location=level["location"]):
-            return True
-    return False
+    uncounted = [row for row in levels if row["sku"] not in counted_skus]
+    return [row for row in uncounted if row["on_hand"] or row["shortfall"]]

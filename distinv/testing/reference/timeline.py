@@ -21,20 +21,16 @@ class Occurrence(NamedTuple):
 
     seq: float = inf
     time_us: float = inf
-    is_variance: bool = False
-    """Whether this is when a stocktake was applied. It superseded the lines from before."""
     step: int = 0
-    """The operation that entered a count, or 0 before protocol 4."""
+    """The operation that entered a count."""
 
     @property
     def is_dated(self) -> bool:
-        """False for a plain `set_on_hand`, and for a count from before protocol 3."""
+        """False for a plain `set_on_hand`."""
         return self.seq != 0
 
     def precedes(self, count: Occurrence) -> bool:
         """Return whether this was entered before a count, or is dated before it."""
-        if self.is_variance:
-            return True  # The lines that a stocktake did not supersede were counted after it.
         return self.seq < count.seq or self.time_us < count.time_us
 
 
@@ -124,7 +120,6 @@ class Booking(NamedTuple):
 
     time_us: int
     seq: int
-    protocol: int
     net_before: int
     counts_before: AppliedCounts
     events: tuple[Event, ...] = ()

@@ -20,5 +20,5 @@ The code uses these words:
   been sent. They may therefore arrive long after they were made.
 
 On a first reading, skip `queued`, `queued_counts` and `cluster_clock` (late entries), `language`
-and its TOML files (translations), `multipart`, `spreadsheets`, `chart` and `compat/`.
+and its TOML files (translations), `multipart`, `spreadsheets`, `chart` and `migrations/`.
 """

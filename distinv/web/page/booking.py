@@ -121,7 +121,7 @@ def _changes(entries: list[LedgerEntry]) -> Counter[tuple[str, str]]:
 
 async def _entries(client: InventoryClient, seq: int) -> list[LedgerEntry]:
     """Return all ledger entries of one command, which may span several pages."""
-    # Servers of earlier releases do not know `until`.
+    # `until` would reject a seq that does not exist, which must give no entries here.
     entries: list[LedgerEntry] = []
     pages = paging.follow(
         lambda after: client.ledger(since=seq, after=after, limit=_PAGE_ROWS, timeout=_TIMEOUT_S)

@@ -16,7 +16,6 @@ from distinv.errors import DistinvError
 from distinv.model import MAIN, Change, ChangeLine, Item
 from distinv.web.page import backups
 from distinv.web.page.booked_rows import SIDE_EFFECTS
-from distinv.web.page.compat.claims import leaves_claim
 from distinv.web.page.listing import ROWS, FilteredRows, Row, cooperatively, page_number
 from distinv.web.page.visit import PageRoute, Visit
 
@@ -54,10 +53,7 @@ class OverviewRow(NamedTuple):
     reserved: int
     waiting: int
     oversold: int
-    """Units that are sold, but not in the books: shortfalls, and the claims of tills.
-
-    `reserved` and `waiting` exclude the claims.
-    """
+    """Units that are sold, but not in the books: the shortfalls."""
     available: int
     available_anywhere: int
     reorder_point: int | None
@@ -92,7 +88,6 @@ async def _overview(visit: Visit) -> Response:
         pages=pages,
         rows=[stock_of(copy, item, chosen.location) for item in items],
         recent=list(islice(_recent_changes(copy, chosen.location), RECENT)),
-        leaves_claim=leaves_claim,
         moved_lines=_moved_lines,
         states_stock=_states_stock,
         servers_are_well=_are_servers_well(visit),
@@ -171,7 +166,7 @@ async def table(visit: Visit) -> FilteredRows:
     copy = visit.stock.copy
     chosen = _filter(visit)
     _total, items = chosen.find(copy, 0, len(copy.items))
-    is_oversold = bool(copy.till_claims or copy.short_levels)
+    is_oversold = bool(copy.short_levels)
     oversold_headings = [_("Sold, but not in the books")] if is_oversold else []
 
     def amounts(item: Item, *numbers: int | None) -> Row:
@@ -224,13 +219,12 @@ def stock_of(copy: StockCopy, item: Item, location: str) -> OverviewRow:
     """Return the stock of an item at a location, or at all locations if `location` is ""."""
     levels = [copy.level(item.sku, location)] if location else copy.levels(item.sku)
     sellable = [level for level in levels if copy.is_sellable(level.location)]
-    claimed = copy.till_claims.units(item.sku, location)
     return OverviewRow(
         item,
         sum(level.on_hand for level in levels),
-        sum(level.reserved + level.committed for level in levels) - claimed.committed,
-        sum(level.waiting for level in levels) - claimed.waiting,
-        sum(level.shortfall for level in levels) + claimed.total,
+        sum(level.reserved + level.committed for level in levels),
+        sum(level.waiting for level in levels),
+        sum(level.shortfall for level in levels),
         sum(level.available for level in sellable),
         copy.available(item.sku),
         copy.reorder_points.get(item.sku),

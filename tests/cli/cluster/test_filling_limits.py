@@ -6,7 +6,6 @@ import math
 from typing import Any
 
 import anyio
-import msgspec
 import pytest
 from attrs import evolve, fields
 from support.cli.command_line import CommandLine
@@ -21,7 +20,6 @@ from distinv.cli.main import make_parser
 from distinv.client.status_assembly import cluster_status
 from distinv.config import Config, Limits, lan
 from distinv.entry import Ballot
-from distinv.inventory.apply.machine import StateMachine
 from distinv.telemetry.metrics import ServerMetrics
 from distinv.testing.cluster import MemoryCluster, quick
 from distinv.testing.processes import ServerProcesses
@@ -69,15 +67,6 @@ def test_doctor_warns_and_then_fails(name: str, used: int, maximum: int, good: l
     assert all(f"distinv limits {name}=N" in each.text for each in found)
 
 
-def test_doctor_advises_an_upgrade_for_the_key_limit_of_older_protocols() -> None:
-    machine = StateMachine()
-    keys = machine.limit_use()[0]
-    machine.close()
-    assert keys == ("keys_max", 0, 1_000_000)
-    (found,) = about_limits(reply(keys._replace(used=900_000)))
-    assert "upgrade all servers" in found.text
-
-
 def test_most_up_to_date_report_counts() -> None:
     old_release, outdated = reply(applied=9), reply(LimitUse("counts_max", 10, 10), applied=3)
     assert not about_limits(outdated, reply(LimitUse("counts_max", 10, 100), applied=8))
@@ -87,12 +76,6 @@ def test_most_up_to_date_report_counts() -> None:
 def test_status_shows_a_filling_limit(capsys: pytest.CaptureFixture[str]) -> None:
     status.show(cluster_status([reply(LimitUse("counts_max", 850, 1_000))], {}))
     assert "the limit counts_max is 85% used (850 of 1,000)" in capsys.readouterr().out
-
-
-def test_status_reply_of_an_older_server_is_understood() -> None:
-    full = reply(LimitUse("counts_max", 1, 2))
-    older = msgspec.to_builtins(full)[: 1 + StatusReply.__struct_fields__.index("limit_use")]
-    assert msgspec.convert(older, StatusReply) == reply()
 
 
 @pytest.mark.slow

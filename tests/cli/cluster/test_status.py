@@ -60,7 +60,6 @@ def test_status_compares_cluster_time_with_the_leaders_clock() -> None:
     follower = msgspec.structs.replace(reply(4, "west", "learner", 1), clock_us=9_000)
     assert cluster_status([follower, leader], {}).time_ahead_us == 3_000
     assert cluster_status([follower], {}).time_ahead_us is None
-    assert cluster_status([reply(1, "north", "leader", 1)], {}).time_ahead_us is None
 
 
 def test_status_table_format(capsys: pytest.CaptureFixture[str]) -> None:

@@ -192,13 +192,3 @@ def test_order_commands_report_invalid_arguments(
 def test_names_may_contain_the_separators() -> None:
     assert parse_line("a@b=1@c@d") == Line("a@b", 1, "c@d")
     assert names('"Berlin, Mitte", hamburg') == ["Berlin, Mitte", "hamburg"]
-
-
-@pytest.mark.slow
-def test_reservations_explains_an_open_claim_of_a_till(shop):
-    words = "sold, but not in the books"
-    shop("items", "put", "claimed-1")
-    claim = created(shop, "backorder", "claimed-1=2", "--reference", "distinv-till:front:7")
-    assert words in shop("reservations", "--sku", "claimed-1").out
-    assert words not in shop("reservations", claim, "--json").out
-    assert words not in shop("release", claim).out

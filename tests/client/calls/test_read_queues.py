@@ -236,7 +236,6 @@ def test_removal_whose_answer_was_lost_succeeds_only_if_the_server_is_gone(
         ("limits", True, "invalid_request", "too low", OutcomeUnknown, "rejected: too low"),
         ("switch", True, "invalid_request", "no such", OutcomeUnknown, "rejected: no such"),
         ("promote", True, "unknown_server", "who", NotFound, "who"),
-        ("switch", False, "invalid_request", "no 'switch'", InvalidRequest, "servers first."),
         ("allow", False, "invalid_request", "no 'allow'", InvalidRequest, "no 'allow'"),
     ],
 )

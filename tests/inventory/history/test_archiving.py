@@ -27,7 +27,6 @@ from distinv.api.backend import backend_of
 from distinv.api.blocking import run_now
 from distinv.api.calls import Call
 from distinv.api.values import receipt_of
-from distinv.api.watching import Watch
 from distinv.config import Limits
 from distinv.credentials import make_claims
 from distinv.inventory.apply.machine import StateMachine
@@ -209,26 +208,6 @@ def test_readers_before_the_horizon_are_told_and_others_continue(shop: CheckedSt
         for start in ({"after": last.seq}, {"after": 0}, {"since": later.at}):
             assert [each.seq for each in shop.ledger(**start)] == [later.seq]
     assert next(shop.watch(after=raised.value.oldest_token)).seq > last.seq
-
-
-@pytest.mark.slow
-def test_protocol_2_watch_stops_before_the_horizon_and_skips_the_command(
-    shop: CheckedStore,
-) -> None:
-    seq = archive_all(shop)
-    shop.ship({"A": 1})
-
-    def read(after: int | str) -> list[Any]:
-        watch = Watch(after=after)
-        answer = shop.machine.query(watch.query().encode())
-        return list(
-            watch.read(watch.query().value(shop.machine.query_result_for_protocol_2(answer)))
-        )
-
-    assert [each.kind for each in read(seq)] == ["ship"]
-    for after in (seq - 1, f"0.{seq}.0.1"):
-        with pytest.raises(WatchCompacted):
-            read(after)
 
 
 @pytest.mark.slow

@@ -12,11 +12,9 @@ from distinv import (
     LocationReopenedWarning,
     PartitionedClient,
     UnknownItem,
-    VersionMismatch,
     calls,
 )
-from distinv.client.backend import ClientBackend
-from distinv.inventory.protocol.commands import OPERATION_SINCE, Command, EnsureLocation
+from distinv.inventory.protocol.commands import Command
 from distinv.testing import MemoryCluster, jumping_clock
 
 
@@ -81,37 +79,7 @@ def test_put_item_keeps_omitted_fields(store: CheckedStore) -> None:
 
 @pytest.mark.slow
 @pytest.mark.anyio
-async def test_put_location_works_with_an_older_leader_if_sellable_is_none(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    begin = ClientBackend.begin
-
-    async def begin_in_protocol_2(backend: ClientBackend, call: Any, timeout: float | None) -> Any:
-        if any(isinstance(each, EnsureLocation) for each in call.operations):
-            raise VersionMismatch("Upgrade all servers.")
-        return await begin(backend, call, timeout)
-
-    monkeypatch.setattr(ClientBackend, "begin", begin_in_protocol_2)
-    async with MemoryCluster(1) as cluster, cluster.client() as shop:
-        await shop.put_location("damaged", sellable=False)
-        assert not (await shop.put_location("damaged", sellable=None)).sellable
-        ops = [calls.put_location("closed", sellable=False)]
-        ops += [calls.put_location(name, sellable=None) for name in ("closed", "damaged", "new")]
-        await shop.execute(ops, idempotency_key="start")
-        assert (await shop.execute(ops, idempotency_key="start")).replayed
-        expected = {"closed": False, "damaged": False, "main": True, "new": True}
-        assert settings(await shop.list_locations()) == expected
-
-
-@pytest.mark.slow
-@pytest.mark.anyio
-@pytest.mark.parametrize("upgraded", [True, False])
-async def test_put_location_across_partitions(
-    upgraded: bool, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    # Make the leaders reject the operation, as they do while a follower runs an older release.
-    if not upgraded:
-        monkeypatch.setitem(OPERATION_SINCE, EnsureLocation, 99)
+async def test_put_location_across_partitions() -> None:
     async with (
         MemoryCluster(1, name="shop-1") as one,
         MemoryCluster(1, name="shop-2") as two,

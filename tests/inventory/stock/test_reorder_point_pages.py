@@ -1,4 +1,4 @@
-"""Imports and exports list the reorder points without adding up stock, if the servers can."""
+"""Imports and exports list the reorder points without adding up stock."""
 
 import pytest
 
@@ -31,9 +31,8 @@ def exported_points(monkeypatch, path, answers):
     return [line.split(",")[-1] for line in path.read_text().splitlines()[1:]]
 
 
-@pytest.mark.parametrize("cheap_pages", [3, 1, 0])
-def test_older_server_continues_the_reorder_points(monkeypatch, tmp_path, cheap_pages):
-    answers = {ThresholdsQuery: cheap_pages, ReorderPointsQuery: 3 - cheap_pages}
+def test_export_lists_the_reorder_points_with_the_cheap_query(monkeypatch, tmp_path):
+    answers = {ThresholdsQuery: 3, ReorderPointsQuery: 0}
     assert exported_points(monkeypatch, tmp_path / "items.csv", answers) == ["0", "1", "2"]
 
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 from hashlib import sha256
-from pathlib import Path
 
 import pytest
 from support.inventory.inventory_kit import DAY_US, CheckedStore, Clock
@@ -110,32 +109,14 @@ def uncounted(store: InventoryStore, count: int) -> list[str]:
 
 
 @pytest.mark.slow
-def test_uncounted_lists_shortfalls_and_claims_but_no_preorders(short: CheckedStore) -> None:
+def test_uncounted_lists_shortfalls_but_no_preorders(short: CheckedStore) -> None:
     short.execute([calls.put_item(sku) for sku in ("BAG", "POT", "TEA")])
-    short.backorder({"BAG": 1, "CUP": 9, "JUG": 1}, reference=CLAIM)
     short.backorder({"POT": 1}, reference="web-1")
-    short.backorder({"TEA": 1}, location="back", reference=CLAIM)
     count = short.open_count(location="main").id
-    assert uncounted(short, count) == ["BAG", "CUP", "JUG", "MUG"]
+    assert uncounted(short, count) == ["CUP", "JUG", "MUG"]
     assert list(short.iter_uncounted(count, since=EPOCH)) == list(short.iter_uncounted(count))
     short.record_count(count, {"BAG": 0, "JUG": 3})
     assert uncounted(short, count) == ["CUP", "MUG"]
-
-
-def test_uncounted_follows_claims_through_restarts_and_rejections(tmp_path: Path) -> None:
-    with InventoryStore(tmp_path / "shop.db") as store:
-        store.execute([calls.put_item("BAG"), calls.put_item("POT")])
-        first = store.backorder({"BAG": 1}, reference=CLAIM)
-        second = store.backorder({"BAG": 1}, reference=CLAIM)
-        count = store.open_count(location="main").id
-    with InventoryStore(tmp_path / "shop.db") as store:
-        store.release(first)
-        undone = [calls.release(second), calls.backorder({"POT": 1}, reference=CLAIM)]
-        with pytest.raises(InsufficientStock):
-            store.execute([*undone, calls.ship({"POT": 1})])
-        assert uncounted(store, count) == ["BAG"]
-        store.release(second)
-        assert uncounted(store, count) == []
 
 
 @pytest.mark.slow

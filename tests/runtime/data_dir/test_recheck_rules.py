@@ -13,9 +13,9 @@ from distinv import Limits, StorageError, StoreDamaged, calls
 from distinv.api.blocking import run_now
 from distinv.config import SECOND, Config, Timing
 from distinv.inventory.apply.machine import StateMachine
-from distinv.runtime.compat.unchecked_stores import verify_older_store
 from distinv.runtime.data_dir import kept_stores
 from distinv.runtime.data_dir.kept_stores import READS_MAX
+from distinv.runtime.migrations.unchecked_stores import verify_older_store
 from distinv.runtime.recheck import Rechecks
 from distinv.runtime.snapshots import STORE_FILE, FileSnapshots
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import sqlite3
 from contextlib import closing, suppress
-from functools import partial
 from itertools import count
 
 import anyio
@@ -17,9 +16,10 @@ from support.virtual_time import real_time
 
 from distinv.config import SECOND, Limits
 from distinv.errors import StorageError, StoreDamaged
-from distinv.runtime import driver, snapshots, startup
+from distinv.runtime import driver, snapshots
 from distinv.runtime.maintenance import recovery
 from distinv.runtime.snapshots import STORE_FILE, FileSnapshots
+from distinv.server.log.cluster_settings import SettingsProposer
 from distinv.testing.cluster import quick
 from distinv.testing.processes import ServerProcesses
 from distinv.wire.versions import NEWEST_PROTOCOL
@@ -89,12 +89,17 @@ async def test_outvoted_store_never_returns_after_a_crash_during_its_repair(
     assert not (tmp_path / "node-3" / "outvoted").exists()
 
 
+def stay_at_protocol_3(patch):
+    """Make the leader write its log as release 0.3 did, whose stores have no checksums."""
+    patch.setattr(SettingsProposer, "_choose_protocol", lambda *_, needed: 3)
+
+
 @pytest.mark.slow
 async def test_history_that_was_damaged_before_an_upgrade_is_replaced(tmp_path, monkeypatch):
     cluster, store = short_log(tmp_path), tmp_path / "node-3" / STORE_FILE
     async with cluster.server(1), cluster.server(2), cluster.client() as client:
         with monkeypatch.context() as patch:
-            patch.setattr(startup, "make_endpoint", partial(startup.make_endpoint, speaks=(1, 3)))
+            stay_at_protocol_3(patch)
             async with running(cluster.server(3)) as (server,):
                 await stock(client, server)
                 assert server._engine.machine.cluster_settings.protocol == 3
@@ -115,7 +120,7 @@ async def test_older_store_gets_checksums_only_after_it_is_verified(tmp_path, mo
 
     async with cluster.server(1), cluster.server(2), cluster.client() as client:
         with monkeypatch.context() as patch:
-            patch.setattr(startup, "make_endpoint", partial(startup.make_endpoint, speaks=(1, 3)))
+            stay_at_protocol_3(patch)
             async with running(cluster.server(3)) as (server,):
                 await stock(client, server)
         monkeypatch.setattr(driver.Driver, "copy_store", copy_later)
@@ -134,7 +139,7 @@ async def with_older_store(directory, monkeypatch):
     config = with_timing(quick(), snapshot_rest_us=SECOND, snapshot_rest_ceiling_us=SECOND)
     cluster = FileCluster(directory, 1, config=config)
     with monkeypatch.context() as patch:
-        patch.setattr(startup, "make_endpoint", partial(startup.make_endpoint, speaks=(1, 3)))
+        stay_at_protocol_3(patch)
         async with cluster.server(1), cluster.client() as client:
             await client.put_item("MUG")
             for _ in range(5):

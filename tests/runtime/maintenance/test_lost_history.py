@@ -1,7 +1,7 @@
 """A restore or a copy must not change the meaning of anything that a client remembers."""
 
 import shutil
-from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from contextlib import AsyncExitStack, asynccontextmanager
 
 import anyio
 import pytest
@@ -32,14 +32,12 @@ from distinv.runtime.maintenance.backup import back_up
 from distinv.runtime.maintenance.recovery import recover
 from distinv.runtime.maintenance.restore import restore
 from distinv.runtime.maintenance.verification import verify
-from distinv.server.clients.histories import Histories
 from distinv.sharedlog.memory import MemoryLogService
 from distinv.testing import MemoryCluster, jumping_clock
 from distinv.testing.clock import loop_time
 from distinv.testing.cluster import CutNetwork, MemoryServer, quick
 from distinv.testing.server_process import wait_until
 from distinv.transport.memory import MemoryNetwork
-from distinv.wire.versions import Since
 
 pytestmark = pytest.mark.anyio
 
@@ -156,29 +154,6 @@ class TestSharedLog:
                     await till.available("MUG")
             else:
                 assert (await till.ship({"MUG": 1})).levels[0].on_hand == 98
-
-    @pytest.mark.slow
-    async def test_protocol_2_client_is_rejected_if_its_session_id_was_reused(self, monkeypatch):
-        """Protocol 2 servers send no marks, and a session's id is its position in the log."""
-        monkeypatch.setattr(Histories, "marked", lambda self, messages: messages)
-        monkeypatch.setattr(Histories, "mark", lambda self: b"")
-        monkeypatch.setattr(Since, "UNIQUE_SESSIONS", 99)
-        async with shop() as (site, service), AsyncExitStack() as stack:
-            backup = copy_of(service)
-            tills = [await stack.enter_async_context(site.client(name="till")) for _ in range(9)]
-            for till in tills:
-                await till.ship({"MUG": 1})
-                # Each client writes three records, so that some positions coincide.
-                await till.level("MUG")
-            await go_back(site, backup)
-            confirmed = 0
-            for till in tills:
-                with suppress(HistoryMismatch, OutcomeUnknown):
-                    await till.ship({"MUG": 1})
-                    confirmed += 1
-            async with site.client() as fresh:
-                booked = await fresh.ledger(sku="MUG", since=4)
-                assert [entry.actor for entry in booked] == ["till"] * confirmed
 
     async def test_client_continues_after_a_restore_that_lost_no_data(self):
         async with shop() as (site, service), site.client() as till:

@@ -18,7 +18,6 @@ from distinv.cli.doctor.diagnosis import diagnose
 from distinv.core.follower import Follower
 from distinv.runtime.data_dir.copies_file import COPIES_FILE, read_copies
 from distinv.runtime.maintenance.recovery import recover
-from distinv.server.peers.copies import Copies
 from distinv.telemetry.metrics import ServerMetrics
 from distinv.testing.cluster import CutNetwork, quick
 
@@ -235,16 +234,6 @@ async def test_removal_of_a_copy_waits_until_a_majority_has_saved_it(cluster, tm
         await eventually(lambda: watch.remove(copy.node, stops=False))
         for name in ("node-0", "node-1"):
             assert not read_copies(tmp_path / name).records[0].is_watched
-
-
-@pytest.mark.slow
-async def test_lost_copy_is_removed_although_most_voters_are_older(cluster, tmp_path, monkeypatch):
-    monkeypatch.setattr(Copies, "_is_older", lambda self, peer: peer != self._node.self_id)
-    async with office(cluster) as servers, cluster.client() as client:
-        assert await copies(cluster)
-        await client.remove_server("branch")
-        (record,) = read_copies(tmp_path / leader_of(servers).server_name).records
-        assert not record.is_watched
 
 
 @pytest.mark.slow

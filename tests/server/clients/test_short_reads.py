@@ -140,14 +140,6 @@ def test_every_short_answer_and_the_first_ordered_one_carry_a_mark():
 
 
 @pytest.mark.slow
-def test_server_of_protocol_5_gets_an_ordinary_query():
-    shop = RecordingCluster()
-    shop.till.endpoint.protocol_of = lambda peer: 5
-    assert shop.mugs(shop.read()) == 5
-    assert shop.messages == ["Query", "Answer"]
-
-
-@pytest.mark.slow
 def test_long_query_and_long_answer_use_the_link():
     shop = RecordingCluster()
     attributes = {"de": "x" * 200, "en": "y" * 200}

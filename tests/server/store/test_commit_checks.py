@@ -9,10 +9,8 @@ from distinv.api import calls
 from distinv.client.open_calls import Completion
 from distinv.core.events import Effect, Event
 from distinv.core.node import Node
-from distinv.errors import InvalidRequest
 from distinv.testing.virtual_hosts import Server
 from distinv.wire.messages import Append
-from distinv.wire.versions import Since
 
 
 def check(cluster: VirtualCluster) -> Completion:
@@ -63,17 +61,12 @@ def test_commit_check_fails_if_heartbeats_arrive_but_entries_do_not(
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("leader_is_old", [False, True])
-def test_commit_check_works_through_a_follower(
-    leader_is_old: bool, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_commit_check_works_through_a_follower() -> None:
     cluster = VirtualCluster(3)
     leader = cluster.settle()
     cluster.blocked.add((cluster.till.address, leader.address))
     cluster.put_mugs()
-    if leader_is_old:
-        monkeypatch.setattr(Since, "NOOP_REQUESTS", 255)
-    assert type(check(cluster).error) is (InvalidRequest if leader_is_old else type(None))
+    assert check(cluster).error is None
 
 
 @pytest.mark.slow
@@ -94,8 +87,6 @@ def test_monitor_detects_stall_in_idle_cluster(
 
 @pytest.mark.slow
 def test_follower_detects_missing_entries_from_heartbeats(monkeypatch: pytest.MonkeyPatch) -> None:
-    """An older leader cannot be asked for a no-op, so the follower relies on heartbeats."""
-    monkeypatch.setattr(Since, "NOOP_REQUESTS", 255)
     cluster = VirtualCluster(3)
     cluster.settle()
     cluster.put_mugs()

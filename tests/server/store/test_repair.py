@@ -350,16 +350,6 @@ def test_repair_keeps_its_source_when_a_report_shares_no_sample(monkeypatch):
 
 
 @pytest.mark.slow
-def test_rejection_is_withheld_from_servers_that_would_take_it_as_proof():
-    shop = RepairCluster(4, late=1, keep=2, old=3, old_protocol=4)
-    *senders, new = shop.servers
-    new.start()
-    fail_checks(new, 1)
-    shop.until(lambda: new.machine.seq == 8)
-    assert not [each for each in senders if each.logged("found damage in a snapshot")]
-
-
-@pytest.mark.slow
 def test_sender_survives_a_read_error_in_its_snapshot():
     shop = RepairCluster(4, late=1, keep=2)
     new, sender = shop.servers[3], shop.leader.engine.maintenance.sender
@@ -426,16 +416,6 @@ def test_consecutive_repairs_slow_down():
         victim.engine.repair.on_damage("a bad disk")
         shop.run(SECOND)
     assert repairs(victim) == 5
-
-
-@pytest.mark.slow
-def test_lost_store_is_fetched_from_older_servers_which_get_no_reports():
-    shop = RepairCluster(keep=2, old=2)
-    victim = shop.servers[2]
-    victim.crash(keep_store=False)
-    victim.start()
-    shop.until_repaired(victim)
-    assert [each.engine.repair._reports for each in shop.servers] == [{}, {}, {}]
 
 
 # --- a sole server --------------------------------------------------------------------------------

@@ -17,7 +17,7 @@ from support.server.virtual_cluster import VirtualCluster, first_entry, level_of
 class RepairCluster(VirtualCluster):
     """A cluster with five mugs. The commands with seqs 3 to 8 leave that level unchanged."""
 
-    def __init__(self, count=3, *, voters=3, late=0, keep=1_000, old=0, old_protocol=3):
+    def __init__(self, count=3, *, voters=3, late=0, keep=1_000):
         super().__init__(0)
         self.config = evolve(self.config, limits=evolve(self.config.limits, log_keep_entries=keep))
         log = [first_entry(9, {n: n for n in range(1, voters + 1)})]
@@ -26,8 +26,7 @@ class RepairCluster(VirtualCluster):
             for n in range(1, count + 1)
         ]
         for server in self.servers[: count - late]:
-            speaks = {"speaks": (1, old_protocol)} if server.id <= old else {}
-            server.start(endpoint=self.endpoint(server.id, **speaks))
+            server.start(endpoint=self.endpoint(server.id))
         self.settle()
         self.run(2 * SECOND)  # The first command then enables the newest protocol.
         self.put_mugs()

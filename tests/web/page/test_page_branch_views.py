@@ -279,7 +279,7 @@ async def test_feed_and_warnings_are_those_of_the_location_shown(client, get):
     feed = (await get("/?location=york")).body
     assert b"quiet-branch" in feed
     assert b"busy-branch" not in feed
-    for path in "/?", "/ui/orders?", "/ui/claims?", "/ui/article?sku=MUG&":
+    for path in "/?", "/ui/orders?", "/ui/shortfalls?", "/ui/article?sku=MUG&":
         for location, warns in ("york", False), ("main", True), ("", True):
             page = await get(f"{path}location={location}")
             assert (b"Enter the missing delivery" in page.body) == warns

@@ -394,15 +394,15 @@ async def test_count_sheet_of_three_minutes_ago_keeps_the_sale_since(client, tab
 @pytest.mark.slow
 async def test_order_and_undone_upload_warn_only_of_their_own_locations(client, tab):
     def warnings():
-        return [link for link in tab.links() if link.startswith("/ui/claims")]
+        return [link for link in tab.links() if link.startswith("/ui/shortfalls")]
 
     order = await client.reserve({"MUG": 1}, location="leeds")
     await client.commit(order)
     await client.purchase({"MUG": 60}, location="leeds", happened=True)
-    for location, expected in ("york", []), ("leeds", ["/ui/claims?location=leeds"]):
+    for location, expected in ("york", []), ("leeds", ["/ui/shortfalls?location=leeds"]):
         await preview(tab, "sku,quantity\nMUG,2\n", workplace=location)
         await tab.form("book").submit(tab)
         await tab.form("undo").submit(tab)
         assert warnings() == expected
     await tab.open(f"/ui/order?id={order.id}&location=york")
-    assert warnings() == ["/ui/claims?location=leeds&workplace=york"]
+    assert warnings() == ["/ui/shortfalls?location=leeds&workplace=york"]

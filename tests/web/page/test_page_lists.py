@@ -13,7 +13,7 @@ import pytest
 from support.web.asgi_shop import COUNT, KEY, MUG, download
 from support.web.markup import cells, keys, link
 
-from distinv import Page, VersionMismatch, calls
+from distinv import Page, calls
 from distinv.credentials import make_claims
 from distinv.testing import jumping_clock
 from distinv.web.page import listing
@@ -384,22 +384,6 @@ async def test_scan_keeps_a_count_that_another_process_adds_meanwhile(shop, monk
 
 
 @pytest.mark.slow
-async def test_scans_count_once_on_servers_that_cannot_add(shop, monkeypatch):
-    await shop.client.open_count()
-    record = type(shop.client).record_count
-
-    async def without_add(client, *args, add=False, **options):
-        if add:
-            raise VersionMismatch
-        return await record(client, *args, **options)
-
-    monkeypatch.setattr(type(shop.client), "record_count", without_add)
-    for key in "aba":
-        assert (await shop.post(COUNT, code="MUG", key=key)).status == 303
-    assert await counted(shop) == {"MUG": -3}
-
-
-@pytest.mark.slow
 async def test_stray_scan_is_taken_back_once_and_keeps_later_sales(shop):
     line = f"{COUNT}&sku=MUG"
     await shop.client.record_count(await shop.client.open_count(), {"MUG": 6})
@@ -487,26 +471,6 @@ async def test_scan_at_the_moment_of_applying_prevents_the_booking(shop, monkeyp
     done = await shop.post(shown, action="apply")
     assert b"have changed" in done.body
     assert await shop.client.available("MUG") == 5
-
-
-@pytest.mark.slow
-async def test_review_is_compared_on_servers_that_cannot_check_the_version(shop, monkeypatch):
-    await shop.client.open_count()
-    apply = type(shop.client).apply_count
-
-    async def without_version(client, *args, if_version=None, **options):
-        if if_version is not None:
-            raise VersionMismatch("Upgrade the servers.")
-        return await apply(client, *args, **options)
-
-    monkeypatch.setattr(type(shop.client), "apply_count", without_version)
-    outdated = apply_address(await shop.text(REVIEW))
-    await shop.post(COUNT, code="MUG")
-    assert b"have changed" in (await shop.post(outdated, action="apply")).body
-    shown = apply_address(await shop.text(REVIEW))
-    for _ in range(2):
-        assert (await shop.post(shown, action="apply", key="a")).status == 303
-    assert await shop.client.available("MUG") == 1
 
 
 # --- Rights and text --------------------------------------------------------------------------

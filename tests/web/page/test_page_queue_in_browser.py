@@ -10,8 +10,6 @@ import pytest
 from playwright.sync_api import expect
 from support.web.browser_shop import IN_BROWSER, chromium, open_shop
 
-from distinv.web.page import queued
-
 pytestmark = IN_BROWSER
 expect.set_options(timeout=30_000)
 
@@ -227,22 +225,6 @@ def test_offer_to_ship_survives_a_live_update(shop):
     expect(phone.page.locator("#lines b.bad")).to_have_text("2")
     phone.press("Yes, book anyway")
     expect(phone.page.locator("#booked")).to_contain_text("2 more removed or sold")
-
-
-def test_counted_sale_is_held_with_its_time_if_the_servers_are_older(shop, monkeypatch):
-    monkeypatch.setattr(queued, "can_report", lambda visit: False)
-    phone = shop.phone("/ui/scan?location=main&kind=sale")
-    phone.is_connected = False
-    phone.scan("MUG")
-    phone.press("Book the sale")
-    shop.skip(60)
-    shop.client.set_on_hand("MUG", 9, reason="count", force=True)
-    phone.reconnect()
-    assert "counted since" in phone.refusals()[0]
-    shop.skip(300)
-    phone.press("Edit the lines")
-    phone.press("Book the sale")
-    expect(phone.page.locator("#booked")).to_contain_text("stays as counted")
 
 
 def test_bookings_that_release_0_4_stored_are_sent(shop):

@@ -62,7 +62,7 @@ async def page(distinv_cluster):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("path", ["/", MUG, "/ui/orders?location=main", "/ui/claims?sku=MUG"])
+@pytest.mark.parametrize("path", ["/", MUG, "/ui/orders?location=main", "/ui/shortfalls?sku=MUG"])
 async def test_view_names_a_shortfall_until_it_is_paid_off(page, path):
     assert "verkauft, aber nicht in den Büchern" in await page.open(path, accept_language="de")
     text = await page.open(path)
@@ -75,7 +75,7 @@ async def test_view_names_a_shortfall_until_it_is_paid_off(page, path):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("path", ["/", "/ui/orders", "/ui/claims"])
+@pytest.mark.parametrize("path", ["/", "/ui/orders", "/ui/shortfalls"])
 async def test_view_reads_only_the_short_levels_that_it_shows(page, monkeypatch, path):
     skus = [f"BAG-{number:03}" for number in range(300)]
     for start in range(0, len(skus), 100):
@@ -91,15 +91,6 @@ async def test_view_reads_only_the_short_levels_that_it_shows(page, monkeypatch,
     monkeypatch.setattr(StockCopy, "level", noting_level)
     assert WORDS in await page.open(path)
     assert skus[-1] not in read_skus
-
-
-@pytest.mark.slow
-async def test_shortfall_and_claim_are_one_figure(page):
-    await page.client.backorder({"MUG": 1}, reference="distinv-till:back:7")
-    assert f"{HEADING} main 0 0 6" in await page.open(MUG)
-    assert "MUG Sold out 0 0 6 0" in await page.open("/?location=main")
-    assert (await page.open("/ui/download?table=stock")).endswith('"main",6')
-    assert "MUG main All movements 5 MUG main distinv-till:back:7" in await page.open("/ui/claims")
 
 
 @pytest.mark.slow
@@ -172,12 +163,10 @@ async def test_live_forms_remain_requests(page):
 
 @pytest.mark.slow
 async def test_stocktake_expects_a_negative_quantity(page):
-    await page.client.put_item("BAG")
-    await page.client.backorder({"BAG": 1}, reference="distinv-till:back:7")
     await page.client.open_count()
     for since in "", "2020-01-01T00:00":
         text = await page.open(f"{COUNT}&show=uncounted&since={since}")
-        assert f"BAG {HEADING} 0 None found MUG {HEADING} −5" in text
+        assert f"MUG {HEADING} −5" in text
     assert '"main",-5,' in await page.open("/ui/download?table=stocktake&id=1&show=uncounted")
     assert f"{HEADING} −5 3 +8" in await page.post(COUNT, action="scan", code="MUG", total="3")
     assert "−5 2 +7" in await page.post(f"{COUNT}&sku=MUG", action="take-back", difference="8")

@@ -26,10 +26,9 @@ from distinv.wire.batch import (
     Revocation,
     SessionCommand,
     decode_batch,
-    session_id,
     unique_session_id,
 )
-from distinv.wire.versions import NEWEST_PROTOCOL
+from distinv.wire.versions import NEWEST_PROTOCOL, OLDEST_ON_NETWORK
 
 HistoryPosition: TypeAlias = tuple[int, int]
 """A position in the history, as a (seq, rows) pair.
@@ -66,7 +65,9 @@ class LogModel(ReferenceModel):
     """A reference model that consumes log entries."""
 
     def __init__(self, limits: Limits) -> None:
-        super().__init__(limits, protocol=1)
+        super().__init__(limits)
+        self.protocol = 1
+        """The protocol that the log has recorded."""
         self.sent: dict[bytes, tuple[Sequence[Operation], str | None]] = {}
         """The operations and idempotency key of each command, by its encoded bytes."""
         self.position: HistoryPosition = (0, 0)
@@ -97,10 +98,12 @@ class LogModel(ReferenceModel):
         if entry.kind != EntryKind.COMMANDS:
             return
         for offset, command in enumerate(decode_batch(entry.payload)):
+            if not isinstance(command, ClusterSettings):
+                assert self.protocol >= OLDEST_ON_NETWORK, (
+                    f"entry {entry.index} has a command under protocol {self.protocol}"
+                )
             if isinstance(command, OpenCommand):
-                new = session_id(entry.index, offset)
-                if self.state.protocol >= 3:
-                    new = unique_session_id(entry.index, entry.hash, offset)
+                new = unique_session_id(entry.index, entry.hash, offset)
                 known = self._nonces.setdefault(command.nonce, new)
                 opened = _Session(command.nonce, command.name, self.state.time_us)
                 session = self.sessions.setdefault(known, opened)
@@ -112,7 +115,7 @@ class LogModel(ReferenceModel):
             elif isinstance(command, CloseSession) and command.session in self.sessions:
                 self._close(self.sessions[command.session])
             elif isinstance(command, ClusterSettings):
-                self.state.protocol = max(self.state.protocol, command.protocol)
+                self.protocol = max(self.protocol, command.protocol)
             elif isinstance(command, PluginSwitch):
                 self.switches.append(command)
             elif isinstance(command, Revocation):
@@ -123,7 +126,7 @@ class LogModel(ReferenceModel):
 
     def on_restore(self, skip: SkippedRange) -> None:
         """Update the model after `distinv restore` has created a new cluster from this state."""
-        self.state.protocol = NEWEST_PROTOCOL
+        self.protocol = NEWEST_PROTOCOL
         self.state.skipped = range(self.state.seq + 1, skip.seq + 1)
         self.skip(seq=skip.seq, reservations=skip.reservation, counts=skip.count)
 

@@ -13,7 +13,6 @@ from attrs import define
 
 from distinv.errors import DistinvError, InvalidRequest, Unavailable
 from distinv.wire.batch import PluginSwitch
-from distinv.wire.versions import Since
 
 BUILT_IN = frozenset({"", "bully", "ring", "fanout", "group"})
 """The names that every server knows. An empty name keeps the current plugin."""
@@ -32,8 +31,6 @@ class SwitchCall:
     switch: PluginSwitch
     after: int
     """Index of the last committed entry when the call began."""
-    agreed: int
-    """The protocol version that the cluster had agreed on when the call began."""
     blocked: bool
     """Whether a server that lacks the plugin has been a voter ever since the call began."""
     ended: bool = False
@@ -77,8 +74,8 @@ class Switches:
         """Return the election and the multicast that the log selects up to an index, or ""."""
         return self._choices[bisect(self.committed, index, key=lambda each: each[0])]
 
-    def begin(self, client: str, switch: PluginSwitch, after: int, agreed: int) -> SwitchCall:
-        call = SwitchCall(client, switch, after, agreed, blocked=False)
+    def begin(self, client: str, switch: PluginSwitch, after: int) -> SwitchCall:
+        call = SwitchCall(client, switch, after, blocked=False)
         call.blocked = self._lacking_votes is not False and not call.names <= BUILT_IN
         self.calls.append(call)
         return call
@@ -88,13 +85,12 @@ class Switches:
         for call in self.calls:
             call.blocked &= self._lacking_votes
 
-    def on_committed(self, index: int, switch: PluginSwitch, protocol: int) -> None:
+    def on_committed(self, index: int, switch: PluginSwitch) -> None:
         """Check that a switch was possible, and that it was requested."""
         what = f"entry {index} contains a {describe(switch)}"
         calls = [call for call in self.calls if call.switch == switch]
         assert calls, f"{what}, which no client requested"
         assert not self._shared_log, f"{what}, although the cluster uses a shared log"
-        assert protocol >= Since.SWITCHES, f"{what}, although the protocol is still {protocol}"
         assert "missing" not in calls[0].names, f"{what}, which no server has"
         assert "broken" not in calls[0].names, f"{what}, which no server can create"
         election, multicast = self._choices[-1]
@@ -121,7 +117,7 @@ class Switches:
         self._check_causes()
 
     def _may_reject(self, call: SwitchCall, reason: str) -> bool:
-        if self._shared_log or call.names & {"missing", "broken"} or call.agreed < Since.SWITCHES:
+        if self._shared_log or call.names & {"missing", "broken"}:
             return True
         return not call.names <= BUILT_IN and ("cannot reach" in reason or self._lacking in reason)
 
@@ -138,4 +134,4 @@ class Switches:
         del self.committed[kept:], self._causes[kept:], self._choices[kept + 1 :]
         self.on_voters(())  # A restore can change the voters without an entry.
         for call in self.calls:
-            call.after, call.agreed = min(call.after, index), 0
+            call.after = min(call.after, index)

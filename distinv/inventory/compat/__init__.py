@@ -1,1 +1,0 @@
-"""Code that only earlier releases need. Each module names those releases."""
