@@ -154,11 +154,24 @@ def test_copied_plugin_passes_its_suite(name: str, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("path", SHORT, ids=lambda path: path.stem)
-def test_example_is_short_and_imports_only_public_names(path: Path) -> None:
+def test_example_is_short_and_needs_no_test_tools(path: Path) -> None:
     source = path.read_text("utf-8")
     assert 15 <= len(source.splitlines()) <= 80
+    assert "distinv.testing" not in "".join(imported_names(path))
+
+
+def test_examples_import_only_public_names() -> None:
     public = set(re.findall(r"^[\w.]+", (ROOT / "docs/public-api.txt").read_text("utf-8"), re.M))
-    for node in ast.walk(ast.parse(source)):
-        if isinstance(node, ast.ImportFrom) and node.module.startswith("distinv"):
-            assert not node.module.startswith("distinv.testing")
-            assert {f"{node.module}.{each.name}" for each in node.names} <= public
+    modules = {name.rpartition(".")[0] for name in public}
+    for path in EXAMPLES.rglob("*.py"):
+        assert imported_names(path) <= public | modules, path
+
+
+def imported_names(path: Path) -> set[str]:
+    names = set()
+    for node in ast.walk(ast.parse(path.read_text("utf-8"))):
+        if isinstance(node, ast.ImportFrom):
+            names |= {f"{node.module}.{each.name}" for each in node.names}
+        elif isinstance(node, ast.Import):
+            names |= {each.name for each in node.names}
+    return {name for name in names if name.partition(".")[0] == "distinv"}

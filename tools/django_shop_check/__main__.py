@@ -1,6 +1,6 @@
 """Run the Django shop under faults, and check that money, orders and stock agree.
 
-    cd examples
+    cd tools
     python -m django_shop_check --checkouts 1000 --database postgresql
 
 The script starts three servers, the database, gunicorn and two reconcilers. All customers arrive at
@@ -29,7 +29,7 @@ from distinv.testing.log_services import log_service
 from .audit import audit_money, audit_promises, audit_stock
 from .customers import UNITS_PER_CUSTOMER, Customer
 
-EXAMPLES = Path(__file__).resolve().parents[1]
+ROOT = Path(__file__).resolve().parents[2]
 FAULTY_SHOP = "django_shop_check.faults"
 
 
@@ -38,7 +38,7 @@ class Shop:
 
     def __init__(self, servers, postgresql_url):
         self._directory = servers.directory
-        paths = [str(EXAMPLES), str(EXAMPLES.parent)]
+        paths = [str(ROOT / "examples"), str(ROOT / "tools"), str(ROOT)]
         self._environment = os.environ | {
             "PYTHONPATH": os.pathsep.join(paths),
             "DJANGO_SETTINGS_MODULE": "django_shop.settings",
