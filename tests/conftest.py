@@ -9,6 +9,7 @@ import sys
 import tempfile
 from collections.abc import Generator
 from contextlib import suppress
+from uuid import uuid4
 
 import pytest
 from hypothesis import HealthCheck, settings
@@ -55,6 +56,15 @@ timing = config.Timing(
 config.lan = lambda: config.Config(timing=timing)
 sys.exit(main())
 """
+
+
+@pytest.fixture(autouse=True)
+def own_state_folder(tmp_path_factory: pytest.TempPathFactory) -> Generator[None, None, None]:
+    """Keep each test's servers from the user's state folder, and from those of other tests."""
+    folder = tmp_path_factory.getbasetemp() / "state" / uuid4().hex
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("XDG_STATE_HOME", str(folder))
+        yield
 
 
 @pytest.fixture(params=["asyncio", "trio"])
@@ -137,5 +147,6 @@ def pytest_make_collect_report(collector: pytest.Collector) -> Generator[None, o
 def config_home(tmp_path_factory):
     """Keep the layouts that tests save out of the user's home directory."""
     with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("XDG_STATE_HOME", str(tmp_path_factory.mktemp("state")))
         patch.setenv("XDG_CONFIG_HOME", str(tmp_path_factory.mktemp("config")))
         yield

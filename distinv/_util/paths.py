@@ -38,6 +38,12 @@ def expand_home(path: str) -> str:
     return os.path.join(os.curdir, path)
 
 
+def state_folder() -> Path:
+    """Return the user's folder for distinv's records and default backups. It may not exist yet."""
+    base = os.environ.get("XDG_STATE_HOME") or os.path.expanduser("~/.local/state")
+    return Path(base, "distinv")
+
+
 def _has_data(path: str) -> bool:
     """Return whether anything but an empty folder is at `path`."""
     try:
