@@ -46,7 +46,7 @@ blocking_partitioned = partial(sync.PartitionedClient, ["shop-1"])
 
 
 def app(**settings: Any) -> object:
-    return make_app(**{"client": client(), **settings})
+    return make_app(**{"client": client(), "needs_credential": False, **settings})
 
 
 @pytest.fixture(autouse=True)
@@ -129,7 +129,7 @@ def test_settings_given_as_text_are_converted() -> None:
 def test_unusual_settings_that_work_stay_valid() -> None:
     assert Timing(evict_after_us=math.inf).evict_after_us == math.inf
     assert Network(group_host=None, faults=None) == Network()
-    assert make_app(create_autospec(InventoryClient, instance=True))
+    assert make_app(create_autospec(InventoryClient, instance=True), needs_credential=False)
     assert server(data_dir="")._plan.data_dir == Path()
     assert server(servers=[["127.0.0.1", "80"]], seed="a")._plan.servers == (("127.0.0.1", 80),)
 
@@ -185,6 +185,12 @@ def test_servers_and_clients_name_an_invalid_setting(make: Any) -> None:
 def test_constructor_names_an_invalid_setting(make: Any, name: str, value: object) -> None:
     with pytest.raises(ConfigError, match=f"{name} (must|cannot)"):
         make(**{name: value})
+
+
+@pytest.mark.parametrize("options", [{}, {"open_client": print}, {"needs_credential": None}])
+def test_make_app_must_be_told_whether_anonymous_use_is_meant(options: dict[str, Any]) -> None:
+    with pytest.raises(ConfigError, match="needs_credential=False"):
+        make_app(client(), **options)
 
 
 def test_make_app_refuses_a_blocking_client() -> None:

@@ -34,6 +34,7 @@ POSIX_ONLY = re.compile(
 )
 LINUX_TOOLS = ("testing/torture/", "testing/fuzzing/", "testing/log_services/")
 GUARDED = {
+    "transport/accounts.py": {"os.geteuid", "os.getuid"},
     "_util/durable.py": {"import fcntl"},
     "cli/cluster/keys.py": {"os.fchmod"},
     "cli/serving/stopping.py": {"open_signal_receiver"},

@@ -143,7 +143,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     # This handler prints the library's warnings if logging is not configured.
     if logging.lastResort is not None:
         logging.lastResort.setFormatter(LogFormatter())
-        logging.lastResort.addFilter(_is_not_wrong_key_notice)
+        logging.lastResort.addFilter(_is_not_a_refusal)
     given = sys.argv[1:] if arguments is None else arguments
     try:
         options = make_parser().parse_args(_with_help_option(given))
@@ -186,9 +186,9 @@ def _with_help_option(arguments: Sequence[str]) -> Sequence[str]:
     return [*command, "--help"]
 
 
-def _is_not_wrong_key_notice(record: logging.LogRecord) -> bool:
-    """Drop wrong-key warnings from the log, because the final error reports the same problem."""
-    return getattr(record, "notice", None) != "wrong_key"
+def _is_not_a_refusal(record: logging.LogRecord) -> bool:
+    """Drop warnings of a refusal from the log, because the final error reports the same problem."""
+    return getattr(record, "notice", None) not in ("wrong_key", "other_account")
 
 
 def _report_os_error(error: OSError) -> int:

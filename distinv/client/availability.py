@@ -85,7 +85,7 @@ class ConnectionProblems:
         """Time when a server first rejected the client's key or protocol version."""
 
     def note(self, notice: Notice, now: int) -> None:
-        if notice.kind not in ("wrong_key", "version_mismatch"):
+        if notice.kind not in ("wrong_key", "other_account", "version_mismatch"):
             return
         if notice.kind == "wrong_key" and not notice.rejected:
             return  # This may be a late reply to an earlier client that used the same address.
@@ -163,6 +163,8 @@ class ConnectionProblems:
             return VersionMismatch(
                 f"The server at {where} uses an incompatible protocol version{detail}."
             )
+        if denied.kind == "other_account":
+            return PermissionDenied(f"The server at {where} refuses this account: {denied.detail}.")
         if not self._has_key:
             return PermissionDenied(
                 f"The server at {where} has a cluster key, and this client has none. Provide the "

@@ -6,7 +6,8 @@ counted.
 
 A transport may name what it sends in the attribute `medium`, such as "udp" or "tcp". Only a
 transport that sends each datagram unchanged over UDP may call it "udp". See
-`distinv.discovery.api`.
+`distinv.discovery.api`. With either medium, a server without a key serves only its own account and
+root, so the source of a datagram must be the address of a socket that its sender has open.
 
 A transport that needs host names, such as one that uses TLS or a SOCKS proxy, sets the attribute
 `resolves_names` to True. It is then given the names of the listed servers instead of their

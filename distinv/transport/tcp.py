@@ -59,6 +59,10 @@ class AcceptedAddress(tuple[str, int]):
     """Number of the connection."""
     listens = False
     """Whether the port is a listening port, which can be dialed once the connection has ended."""
+    remote: Address
+    """The address of the other side's socket, whatever its greeting says."""
+    local: Address
+    """The address of this side's socket."""
 
     def __eq__(self, other: object) -> bool:
         if type(other) is AcceptedAddress:
@@ -252,7 +256,8 @@ class TcpTransport:
                     # An evicted connection keeps its socket until its task has run.
                     for _ in range(min(_ACCEPTS, self._accepted_max * 9 // 8 + 1 - self._serving)):
                         accepted, remote = listener.accept()
-                        self._admit(accepted, from_sockaddr(remote))
+                        local = from_sockaddr(accepted.getsockname())
+                        self._admit(accepted, from_sockaddr(remote), local)
                 except BlockingIOError:
                     pass
                 except OSError as error:
@@ -264,7 +269,7 @@ class TcpTransport:
                 if not self._closed:
                     await anyio.wait_readable(listener)
 
-    def _admit(self, accepted: socket.socket, remote: Address) -> None:
+    def _admit(self, accepted: socket.socket, remote: Address, local: Address) -> None:
         if len(self._accepted) >= self._accepted_max:
             if not self._strangers:
                 self._warn(f"all {self._accepted_max} tcp connections are in use")
@@ -272,14 +277,16 @@ class TcpTransport:
         self.stats.accepted += 1
         self._serving += 1
         serial = self.stats.accepted
-        connection = Connection(self._shared, partial(self._source_of, serial, remote))
+        connection = Connection(self._shared, partial(self._source_of, serial, remote, local))
         self._accepted[serial] = self._strangers[serial] = connection
         self._tasks.start_soon(self._serve, serial, connection, accepted)
         self._start_ticking()
 
-    def _source_of(self, serial: int, remote: Address, port: int) -> Address:
+    def _source_of(self, serial: int, remote: Address, local: Address, port: int) -> Address:
         source = AcceptedAddress((remote[0], port or remote[1]))
         source.serial, source.listens = serial, bool(port)
+        source.remote = remote
+        source.local = local
         # Only a client itself can replace its connection, so a reset would gain nothing.
         if port and (connection := self._accepted.get(serial)):
             connection.patience_ticks = self._patience(0)

@@ -5,7 +5,7 @@ rights. Start with `operations`, which declares each path with its input and out
 `app`, which runs an operation with the help of these modules:
 
 - `guards` limits concurrency and checks the request's origin, and `access` selects the client for
-  its credential.
+  its credential. `cookies` finds the credential of a browser.
 - `bodies` reads the body, and `requests` has the types into which it is decoded.
 - `idempotency` and `conditions` handle the headers `Idempotency-Key` and `If-Match`.
 - `problems` turns an error into a response.

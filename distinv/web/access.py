@@ -7,7 +7,7 @@ servers therefore enforce its rights, as they do for any other client.
 from __future__ import annotations
 
 import logging
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
 
 import anyio
@@ -16,6 +16,7 @@ from anyio.abc import TaskGroup
 from distinv.client.client import InventoryClient
 from distinv.credentials import CREDENTIAL_PREFIX, Credential, read_credential
 from distinv.errors import ConfigError, DistinvError, Unavailable
+from distinv.web.cookies import credential_cookie, token_in_cookie
 from distinv.web.problems import RequestError, busy
 
 LOGGER = logging.getLogger("distinv.web")
@@ -62,6 +63,14 @@ class Access:
     @property
     def takes_credentials(self) -> bool:
         return self._open_client is not None or self._needs_credential
+
+    def token_in(self, cookies: Mapping[str, str]) -> str | None:
+        """Return the credential with which a browser has signed in to this cluster, or None."""
+        return token_in_cookie(self._own, cookies) if self.takes_credentials else None
+
+    def cookie_name(self, cookies: Mapping[str, str]) -> str:
+        """Return the name of the cookie that `token_in` reads."""
+        return credential_cookie(self._own, cookies)
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:

@@ -57,7 +57,6 @@ from distinv.web.migrations.quoted_keys import key_to_use
 from distinv.web.openapi import document
 from distinv.web.operations import NUMBERS, OPERATIONS, WARNING_HEADER, Operation, ParsedRequest
 from distinv.web.page.site import Site
-from distinv.web.page.visit import CREDENTIAL_COOKIE
 from distinv.web.prefix import UnderPrefix, checked_prefix
 from distinv.web.problems import RequestCode, RequestError, busy, error_response, problem
 from distinv.web.requests import Empty
@@ -80,7 +79,7 @@ def make_app(
     client: InventoryClient,
     *,
     open_client: OpenClient | None = None,
-    needs_credential: bool = False,
+    needs_credential: bool | None = None,
     hosts: Iterable[str] | None = None,
     direct: bool = False,
     stock: LiveStock | None = None,
@@ -90,11 +89,11 @@ def make_app(
     """Create an ASGI application that serves an inventory over HTTP.
 
     Args:
-        client: Client of the cluster. Keep it open while the application runs. Requests without a
-            credential have its rights.
+        client: Client of the cluster. Keep it open while the application runs.
         open_client: Factory that creates a client of the same cluster for a given credential. Pass
             it to accept bearer credentials.
-        needs_credential: Reject requests that have no credential.
+        needs_credential: Required. True rejects requests that have no credential. False gives them
+            the rights of `client`, so your application must authenticate them itself.
         hosts: Allowed `Host` names; by default, any. Set this if the application is only reachable
             from your network, or a page on another site may be able to reach it too.
         direct: Require a credential from any request that shows signs of a proxy. Not every proxy
@@ -110,10 +109,16 @@ def make_app(
         A Starlette application, which can be served directly or mounted in another one.
 
     Raises:
-        ConfigError: An argument is invalid.
+        ConfigError: An argument is invalid, or `needs_credential` is missing.
     """
     _check_clients(client, open_client, stock)
     check_type("path_prefix", path_prefix, str, 'text such as "/stock"')
+    if needs_credential is None:
+        raise ConfigError(
+            "make_app must be told who may use the inventory: pass needs_credential=True and "
+            "open_client to make visitors sign in, or needs_credential=False to give every request "
+            "the rights of the client"
+        )
     needs_credential = checked_safeguard("needs_credential", needs_credential)
     direct = checked_safeguard("direct", direct)
     allowed_origins = checked_origins(checked_texts("origins", origins))
@@ -280,9 +285,11 @@ class _PathHandler:
             if "authorization" in headers:
                 return headers["authorization"]
             # An EventSource cannot send that header, so a stream also accepts the page's cookie.
-            if operation.media == EVENT_STREAM and CREDENTIAL_COOKIE in request.cookies:
-                check_same_origin(headers, self.origins)
-                return f"Bearer {request.cookies[CREDENTIAL_COOKIE]}"
+            if operation.media == EVENT_STREAM:
+                token = self.access.token_in(request.cookies)
+                if token is not None:
+                    check_same_origin(headers, self.origins)
+                    return f"Bearer {token}"
         self.anonymous.check(request.scope, headers)
         check_same_origin(headers, self.origins)
         return None

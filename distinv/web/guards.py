@@ -27,6 +27,13 @@ from distinv.web.problems import RequestError, busy, error_response
 
 Headers = Mapping[str, str]
 
+FROM_OTHER_ACCOUNT = "distinv.from_other_account"
+"""The key in a request's scope with which `OwnAccountProtocol` marks a stranger's request."""
+HOW_TO_ADD_A_KEY = (
+    "run `distinv keygen shop.key` and `distinv credential owner --may office,operate --key "
+    "shop.key --out owner.key`, add `--key shop.key` to your commands, and sign in with owner.key"
+)
+
 _PROXY_HEADERS = (
     *("forwarded", "x-forwarded", "x-original-", "x-real-ip", "via", "x-scheme", "x-varnish"),
     *("client-ip", "x-client-ip", "true-client-ip", "x-cluster-client-ip", "x-proxyuser-ip"),
@@ -95,6 +102,13 @@ class AnonymousPolicy:
         """Raise RequestError unless this request may proceed without a credential."""
         if self.needs_credential:
             raise _needs_credential("Send a credential")
+        if scope.get(FROM_OTHER_ACCOUNT):
+            raise RequestError(
+                403,
+                "permission_denied",
+                "Without a cluster key, this shop serves only its own account and root. To let "
+                f"other accounts in, add a key: {HOW_TO_ADD_A_KEY}.",
+            )
         if self.direct and (sign := _sign_of_proxy(scope, headers)):
             raise _needs_credential(f"A request through a proxy ({sign}) needs a credential")
         self.check_host(headers)

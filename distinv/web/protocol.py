@@ -17,6 +17,10 @@ import httptools
 from starlette.types import Scope
 from uvicorn.protocols.http.httptools_impl import STATUS_LINE, HttpToolsProtocol
 
+from distinv._util.account import Account
+from distinv.transport.accounts import account_of_connection
+from distinv.transport.sockets import from_sockaddr
+from distinv.web.guards import FROM_OTHER_ACCOUNT
 from distinv.web.problems import RequestError, error_response
 from distinv.web.watching import stream_scope
 
@@ -185,6 +189,23 @@ class HttpProtocol(HttpToolsProtocol):
         if self._head_timer is not None:
             self._head_timer.cancel()
             self._head_timer = None
+
+
+class OwnAccountProtocol(HttpProtocol):
+    """Marks the requests that come from neither this process's account nor root."""
+
+    _account = Account.UNKNOWN
+
+    def connection_made(self, transport: Any) -> None:
+        super().connection_made(transport)
+        remote = transport.get_extra_info("peername")
+        local = transport.get_extra_info("sockname")
+        if remote and local:  # A connection that was already reset has no addresses.
+            self._account = account_of_connection(from_sockaddr(remote), from_sockaddr(local))
+
+    def on_message_begin(self) -> None:
+        super().on_message_begin()
+        cast(Scope, self.scope)[FROM_OTHER_ACCOUNT] = self._account is not Account.OWN
 
 
 def _head_too_large() -> RequestError:

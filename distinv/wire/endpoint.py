@@ -43,6 +43,7 @@ from distinv.wire.frame import (
     parse_chunks_untrusted,
     parse_header_untrusted,
 )
+from distinv.wire.gate import AccountGate
 from distinv.wire.link import NEVER, WINDOW_FLOOR_SEGMENTS, LinkContext
 from distinv.wire.notices import Notices
 from distinv.wire.path import (
@@ -85,6 +86,8 @@ class Endpoint:
         self.cluster_id = cluster_id
         self.is_reliable: Callable[[Address], bool] = lambda address: False
         """Whether the transport repairs losses on the way to an address. See `link`."""
+        self.gate: AccountGate | None = None
+        """The check of each sender's account, for a server without a key."""
         self.stats = Stats()
         self.dropped: dict[str, int] = {}
         """Number of dropped datagrams and messages, by reason."""
@@ -181,6 +184,8 @@ class Endpoint:
                 header.sender_boot, header.counter, data[:body_offset], data[body_offset:]
             )
             chunks = parse_chunks_untrusted(body)
+            if self.gate is not None:
+                self.gate.check(header, chunks, address, self._notices, now)
             return self._handle(header, chunks, address, reply_seal, claims, now)
         except BadDatagram as error:
             self._drop(str(error))

@@ -77,7 +77,7 @@ class Notice(PlainData):
 
     kind: str
     """Type of warning: "wrong_key", "version_mismatch", "foreign_cluster", "passed_over",
-    "same_id" or "small_mtu".
+    "other_account", "same_id" or "small_mtu".
     """
     address: Address
     detail: str

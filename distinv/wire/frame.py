@@ -30,6 +30,8 @@ WRONG_KEY = 1
 A datagram with this flag is empty and unencrypted. Its header gives the fingerprint of the sender's
 key.
 """
+OTHER_ACCOUNT = 2
+"""Header flag, set with `WRONG_KEY`: the sender has no key, and refuses the receiver's account."""
 DATAGRAM_BYTES_MAX = 65_535
 """Upper bound on the size of a UDP datagram."""
 RANGES_MAX = 32

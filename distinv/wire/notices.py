@@ -14,6 +14,7 @@ from distinv.wire.events import (
 )
 from distinv.wire.frame import (
     HEADER_BYTES,
+    OTHER_ACCOUNT,
     VERSION,
     WRONG_KEY,
     Header,
@@ -31,6 +32,13 @@ from distinv.wire.preference import Strangers
 from distinv.wire.seal import PlainSeal, Seal
 
 _CLEAR = PlainSeal()
+_NO_SUCH_KEY = b"\xff" * len(_CLEAR.fingerprint)
+"""The fingerprint in the refusal of an account. A peer that does not know the flag `OTHER_ACCOUNT`
+reports a key mismatch, and so also asks for a key."""
+_ADD_A_KEY = (
+    "to let other accounts in, add a key: run `distinv keygen shop.key`, and pass `--key shop.key` "
+    "to the servers and their clients"
+)
 
 
 class Notices:
@@ -98,12 +106,20 @@ class Notices:
             return
         theirs = _key_name(header.fingerprint).replace("the key", "the key or credential")
         detail = f"the peer has {theirs}, but this process has {_key_name(seal.key_print)}"
-        if not self.warn("wrong_key", address, detail, now):
-            return
+        if self.warn("wrong_key", address, detail, now):
+            self._refuse(header, address, WRONG_KEY, seal.fingerprint)
+
+    def on_other_account(self, header: Header, address: Address, now: int) -> None:
+        """Report locally and to the peer that its account is refused. See `gate`."""
+        detail = f"refused a process of another account; {_ADD_A_KEY}"
+        if self.warn("other_account", address, detail, now):
+            self._refuse(header, address, WRONG_KEY | OTHER_ACCOUNT, _NO_SUCH_KEY)
+
+    def _refuse(self, header: Header, address: Address, flags: int, fingerprint: bytes) -> None:
         answer = encode_header(
             Header(
-                flags=WRONG_KEY,
-                fingerprint=seal.fingerprint,
+                flags=flags,
+                fingerprint=fingerprint,
                 cluster_id=0,
                 sender=self._id,
                 sender_boot=self._boot,
@@ -124,6 +140,10 @@ class Notices:
         asked = header.receiver_boot == self._boot
         if not asked or header.fingerprint == seal.fingerprint:
             raise BadDatagram("wrong key unasked")
+        if header.flags & OTHER_ACCOUNT:
+            detail = f"without a key, it serves only its own account and root; {_ADD_A_KEY}"
+            self.warn("other_account", address, detail, now, rejected=True)
+            return
         own = _key_name(seal.key_print)
         detail = f"the peer has {_key_name(header.fingerprint)}, but this process has {own}"
         self.warn("wrong_key", address, detail, now, rejected=True)

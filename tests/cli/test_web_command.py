@@ -102,9 +102,12 @@ def test_web_reports_an_unusable_bind_address(shop: CommandLine, bind: str, mess
         ("", False, True, False),
         ("--trust-proxy --allow-host shop.example", False, False, True),
         ("--credentials-only", True, True, False),
+        ("--key web.key", True, True, False),
+        ("--key web.key --insecure", True, True, False),
+        ("--key web.key --trust-proxy", False, False, False),
     ],
 )
-def test_web_warns_if_anonymous_requests_have_rights(
+def test_web_with_a_key_needs_a_credential_unless_it_trusts_a_proxy(
     caplog: pytest.LogCaptureFixture,
     words: str,
     needs_credential: bool,
@@ -114,7 +117,15 @@ def test_web_warns_if_anonymous_requests_have_rights(
     access = web._access(make_parser().parse_args(f"web --cluster a {words}".split()), "127.0.0.1")
     assert (access["needs_credential"], access["direct"]) == (needs_credential, direct)
     assert ("shop.example" in access["hosts"]) == allowed
-    assert ("without a credential" in caplog.text) != needs_credential
+    assert ("without a credential" in caplog.text) == ("--trust-proxy" in words)
+
+
+def test_web_with_a_key_in_the_environment_needs_a_credential(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setenv("DISTINV_KEY", "web.key")
+    options = make_parser().parse_args(["web", "--cluster=a"])
+    assert web._access(options, "127.0.0.1")["needs_credential"]
 
 
 @pytest.mark.slow

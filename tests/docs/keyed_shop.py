@@ -60,7 +60,7 @@ class KeyedCluster:
     def http(self, may):
         """Return an `httpx.Client` for an HTTP API with the given rights."""
         client = self._enter(self._cluster.client(None, key=self.credential(may)))
-        app = make_app(client, hosts=["localhost"])
+        app = make_app(client, needs_credential=False, hosts=["localhost"])
 
         def forward(request):
             call = partial(Caller(app, **request.headers), body=request.content)

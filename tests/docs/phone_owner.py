@@ -153,7 +153,7 @@ def every_route() -> Iterator[tuple[str, str, bytes, str]]:
         yield operation.method, path, json.dumps(body).encode(), "application/json"
     unopened = AsyncClient("shop")
     fields = {"sku": "MUG", "id": 1, "seq": 4, "action": "receive", "quantity": 1, "key": "k"}
-    for route in make_app(unopened, stock=LiveStock(unopened)).routes:
+    for route in make_app(unopened, needs_credential=False, stock=LiveStock(unopened)).routes:
         for method in sorted(route.methods):
             if (method, route.path.partition("{")[0]) not in operations:
                 path = re.sub(r"{.*?}", "MUG", route.path)

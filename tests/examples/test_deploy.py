@@ -96,7 +96,11 @@ def test_prometheus_accepts_alerts_and_dashboard_queries(tmp_path):
 async def test_docs_alerts_and_dashboard_all_match_the_exported_metrics():
     metrics = ServerMetrics()
     async with MemoryCluster(1, plugins=[metrics]) as shop, shop.client() as client:
-        (route,) = [route for route in make_app(client).routes if route.path == "/metrics"]
+        (route,) = [
+            route
+            for route in make_app(client, needs_credential=False).routes
+            if route.path == "/metrics"
+        ]
         web = await route.endpoint(Request({"type": "http", "headers": []}))
         text = (generate_latest(metrics.registry) + web.body).decode()
     exported = set(re.findall(r"# TYPE (distinv_\w+)(?<!_created) ", text))

@@ -383,7 +383,9 @@ async def check_http(example):
     expected = await contents_after(example)
     for send in by_route, by_execute:
         async with inventory_with(steps) as client:
-            transport = httpx.ASGITransport(make_app(client, hosts=("localhost",)))
+            transport = httpx.ASGITransport(
+                make_app(client, needs_credential=False, hosts=("localhost",))
+            )
             async with httpx.AsyncClient(transport=transport, base_url="http://localhost") as http:
                 response = await send(http, name, arguments)
             assert response.is_success, response.text

@@ -173,7 +173,7 @@ async def test_http_caller_gets_the_warning_in_a_header(anyio_backend):
         receipt = await client.receive({"杯": 20})
         dated = {"occurred_at": (receipt.at - timedelta(hours=1)).isoformat()}
         setting = {"on_hand": 9, "force": True}
-        app = make_app(client)
+        app = make_app(client, needs_credential=False)
         http = httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://localhost")
         async with app.router.lifespan_context(app), http:
             responses = [await http.post("/counts", json=dated)]

@@ -28,7 +28,7 @@ async def distinv_cluster(server_count: int) -> AsyncIterator[MemoryCluster]:
 async def call(distinv_cluster: MemoryCluster) -> AsyncIterator[Caller]:
     """Test client for an application that has all rights and some initial stock."""
     async with distinv_cluster.client("web") as client:
-        call = Caller(make_app(client, hosts=("localhost",)))
+        call = Caller(make_app(client, needs_credential=False, hosts=("localhost",)))
         await call("PUT", "/items/MUG", {"name": "Mug"})
         await call("PUT", "/items/PLATE", {})
         await call("POST", "/receive", {"lines": {"MUG": 5, "PLATE": 1}})

@@ -14,6 +14,7 @@ from distinv.cli.doctor.copies import check_copies
 from distinv.cli.doctor.duplicates import check_duplicate_servers
 from distinv.cli.doctor.findings import Finding, warning
 from distinv.cli.doctor.mismatches import (
+    check_account,
     check_key_rotation,
     check_other_keys,
     check_other_limits,
@@ -54,6 +55,7 @@ def diagnose(
         *check_key_rotation(replies),
         *check_duplicate_servers(seen),
         *check_other_keys(seen, is_cause=not replies),
+        *check_account(seen, is_cause=not replies),
         *check_other_versions(cluster, seen),
     ]
 

@@ -5,12 +5,14 @@ from __future__ import annotations
 from distinv._util.hosts import format_address
 from distinv.cli.doctor.beacon_listener import Observations
 from distinv.cli.doctor.findings import Finding, bad, listed, name_and_address
-from distinv.cli.doctor.mismatches import wrong_keys
+from distinv.cli.doctor.mismatches import refusals_of_account, wrong_keys
 from distinv.transport.api import Address
 
 
 def explain_no_response(cluster: str, seen: Observations) -> list[Finding]:
     """Report that no server responds, with the most specific cause that the observations show."""
+    if refusals_of_account(seen):
+        return []  # `check_account` reports the cause.
     announced = [server for server in seen.servers if server.cluster == cluster]
     if announced:
         names = listed(map(name_and_address, announced))

@@ -77,9 +77,8 @@ def main() -> None:
     options.read_backup_status = lambda: parent.backup_status
     if settings.credential is not None:
         options.key = settings.credential.encode()
-        options.credentials_only = True
     with _open_socket(settings.shared_socket) as listening:
-        web.serve_on(listening, options, warns_of_rights=False)
+        web.serve_on(listening, options)
 
 
 if __name__ == "__main__":

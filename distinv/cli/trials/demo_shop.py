@@ -20,6 +20,7 @@ from distinv.cli.trials.demo_election import read_election
 from distinv.client.client import InventoryClient
 from distinv.client.live import LiveStock
 from distinv.errors import ConfigError, DistinvError
+from distinv.transport.socket_owners import can_tell_owners
 
 if TYPE_CHECKING:
     from distinv.testing.processes import ServerProcesses
@@ -57,8 +58,12 @@ async def serve_page(servers: ServerProcesses, random: Random) -> None:
         LiveStock(client) as stock,
         background_tasks() as tasks,
     ):
-        app = make_app(client, stock=stock, hosts=LOOPBACK_HOSTS, direct=True)
-        server = http_server(app, signal.SIGINT, signal.SIGTERM, platforms.HANGUP)
+        app = make_app(
+            client, needs_credential=False, stock=stock, hosts=LOOPBACK_HOSTS, direct=True
+        )
+        server = http_server(
+            app, signal.SIGINT, signal.SIGTERM, platforms.HANGUP, own_account_only=can_tell_owners()
+        )
         try:
             listening = listen("127.0.0.1:8080")
         except ConfigError:

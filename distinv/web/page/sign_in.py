@@ -6,21 +6,23 @@ from starlette.responses import RedirectResponse, Response
 
 from distinv.credentials import CREDENTIAL_PREFIX, read_credential
 from distinv.errors import ConfigError
+from distinv.web.access import Access
+from distinv.web.cookies import credential_cookie
 from distinv.web.page import chosen_location
-from distinv.web.page.visit import CREDENTIAL_COOKIE, Visit
+from distinv.web.page.visit import Visit
 
 FORM_BYTES_MAX = 16 << 10
 _STAY_S = 30 * 24 * 3600
 
 
-async def show_form(visit: Visit) -> Response:
+async def show_form(access: Access, visit: Visit) -> Response:
     """Show the form that a QR code opens. page.js fills in the credential from the fragment."""
-    return visit.render("sign_in", replaced=_name_in_cookie(visit))
+    return visit.render("sign_in", replaced=_name_in_cookie(access, visit))
 
 
-def _name_in_cookie(visit: Visit) -> str:
+def _name_in_cookie(access: Access, visit: Visit) -> str:
     """Return the name under which the browser has signed in, or "". No server confirms it."""
-    token = visit.request.cookies.get(CREDENTIAL_COOKIE, "")
+    token = access.token_in(visit.request.cookies) or ""
     try:
         return read_credential(f"{CREDENTIAL_PREFIX}{token}".encode(), "the cookie").claims.name
     except ConfigError:
@@ -37,11 +39,12 @@ async def remember(visit: Visit) -> Response:
     visit.work_at(visit.workplace or chosen_location.usual(visit))
     response = visit.redirect("/")
     age_s = _STAY_S if "stay" in visit.form else None
-    visit.set_cookie(response, CREDENTIAL_COOKIE, token_in_form(visit), age_s)
+    name = credential_cookie(visit.client, visit.request.cookies)
+    visit.set_cookie(response, name, token_in_form(visit), age_s)
     return response
 
 
-async def sign_out(visit: Visit) -> Response:
+async def sign_out(access: Access, visit: Visit) -> Response:
     response = RedirectResponse(visit.plain_url("/"), 303)
-    visit.set_cookie(response, CREDENTIAL_COOKIE, "", 0)
+    visit.set_cookie(response, access.cookie_name(visit.request.cookies), "", 0)
     return response

@@ -136,7 +136,7 @@ class HttpTill:
     """
 
     def __init__(self, client: InventoryClient) -> None:
-        self._transport = httpx.ASGITransport(make_app(client))
+        self._transport = httpx.ASGITransport(make_app(client, needs_credential=False))
 
     async def put_item(self, sku: str, timeout: float = 0) -> Any:
         return await self._request("PUT", f"/items/{sku}", {})

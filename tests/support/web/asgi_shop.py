@@ -11,6 +11,7 @@ import anyio
 from distinv import LiveStock, new_key
 from distinv.credentials import write_credential
 from distinv.web import make_app
+from distinv.web.cookies import credential_cookie
 from distinv.web.page.downloads import TABLES
 from distinv.web.page.language import LANGUAGES
 from support.web.asgi_caller import Caller
@@ -21,10 +22,10 @@ COUNT = "/ui/stocktake?id=1"
 
 
 @asynccontextmanager
-async def running_page(client, **options):
+async def running_page(client, *, needs_credential=False, **options):
     """Yield the application and its loaded copy of the stock. `options` are for `make_app`."""
     async with LiveStock(client) as stock:
-        app = make_app(client, stock=stock, **options)
+        app = make_app(client, needs_credential=needs_credential, stock=stock, **options)
         async with app.router.lifespan_context(app):
             await stock.wait()
             yield app, stock
@@ -46,6 +47,9 @@ class AsgiShop:
 
     async def post(self, path, **form):
         return await Caller(self.app)("POST", path, body=urlencode(form).encode(), **self.headers)
+
+    def cookie_name(self):
+        return credential_cookie(self.client, {})
 
     async def sign_in(self, credential):
         self.headers = {"x_forwarded_for": "10.0.0.9", "x_forwarded_proto": "https"}

@@ -192,7 +192,10 @@ class BrowserShop:
             stock = await enter(LiveStock(web_client))
             self._stock = stock
             self._app = make_app(
-                web_client, open_client=lambda key: self.cluster.client(None, key=key), stock=stock
+                web_client,
+                needs_credential=False,
+                open_client=lambda key: self.cluster.client(None, key=key),
+                stock=stock,
             )
             self.url = f"http://127.0.0.1:{await enter(served(self, lifetime_s=600))}"
             yield

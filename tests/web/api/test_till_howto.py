@@ -114,7 +114,7 @@ def till(monkeypatch):
 async def web_server(cluster, till, timeout=60):
     credential = make_credential(KEY, make_claims("front", till.rights))
     async with cluster.client(None, key=credential, timeout=timeout) as client:
-        till.app = make_app(client, hosts=["localhost"])
+        till.app = make_app(client, needs_credential=False, hosts=["localhost"])
         yield
 
 

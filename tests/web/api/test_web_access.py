@@ -23,6 +23,7 @@ from distinv.credentials import make_claims, write_credential
 from distinv.http_errors import problem_of
 from distinv.testing import MemoryCluster, jumping_clock
 from distinv.web import make_app
+from distinv.web.cookies import credential_cookie
 from distinv.wire.keyring import make_credential
 
 pytestmark = pytest.mark.anyio
@@ -43,7 +44,7 @@ def token(key=KEY):
 
 
 @asynccontextmanager
-async def shop(**access):
+async def shop(*, needs_credential=False, **access):
     async with (
         MemoryCluster(1, key=KEY) as cluster,
         cluster.client() as client,
@@ -56,8 +57,10 @@ async def shop(**access):
             open_client=lambda credential: cluster.client(None, key=credential),
             hosts=["localhost", "127.0.0.1"],
             stock=stock,
+            needs_credential=needs_credential,
             **access,
         )
+        app.state.cookie = credential_cookie(client, {})
         yield app
 
 
@@ -112,14 +115,16 @@ async def test_cluster_status_is_available_to_a_credential_during_quorum_loss():
             for server in await cluster.followers():
                 await cluster.crash(server)
             await anyio.sleep(3)
-            assert (await Caller(make_app(client))("GET", "/cluster")).json["leader"] is None
+            assert (await Caller(make_app(client, needs_credential=False))("GET", "/cluster")).json[
+                "leader"
+            ] is None
 
 
 @pytest.mark.slow
 @in_virtual_time
 async def test_readyz_does_not_reveal_server_addresses():
     async with MemoryCluster(1, key=KEY) as cluster, cluster.client(key=new_key()) as client:
-        answer = await Caller(make_app(client))("GET", "/readyz")
+        answer = await Caller(make_app(client, needs_credential=False))("GET", "/readyz")
     assert (answer.status, answer.code) == (503, "permission_denied")
     assert not ADDRESS.search(answer.body)
 
@@ -141,7 +146,7 @@ async def head_of(call, path, **headers):
 @in_virtual_time
 async def test_only_watch_accepts_the_cookie_of_the_page():
     async with shop(needs_credential=True) as app, app.router.lifespan_context(app):
-        call = Caller(app, cookie=f"distinv-credential={token()}", sec_fetch_site="same-origin")
+        call = Caller(app, cookie=f"{app.state.cookie}={token()}", sec_fetch_site="same-origin")
         assert (await head_of(call, "/watch"))[0] == 200
         for operation, path, value in every_request():
             if path != "/watch":
@@ -149,8 +154,8 @@ async def test_only_watch_accepts_the_cookie_of_the_page():
         for headers, status in (
             ({"sec_fetch_site": "same-site"}, 403),
             ({"origin": "https://other.example"}, 403),
-            ({"cookie": f"distinv-credential={token(new_key())}"}, 403),
-            ({"cookie": "distinv-credential=\xe4"}, 401),
+            ({"cookie": f"{app.state.cookie}={token(new_key())}"}, 403),
+            ({"cookie": f"{app.state.cookie}=\xe4"}, 401),
             ({"cookie": "other=1"}, 401),
         ):
             assert (await head_of(call, "/watch", **headers))[0] == status, headers
@@ -189,7 +194,7 @@ async def test_listed_origin_may_call_the_api_but_not_the_page():
         rejected = await call("POST", "/stock/ship", ONE)
         assert (rejected.status, allowed in rejected.headers) == (401, True)
 
-        cookie = f"distinv-credential={token()}"
+        cookie = f"{app.state.cookie}={token()}"
         status, headers = await head_of(call, "/stock/watch", cookie=cookie)
         assert (status, headers[cookies]) == (200, "true")
         for path, expected in ("/stock/", 403), ("/stock/metrics", 200):
@@ -246,7 +251,7 @@ async def test_links_have_the_prefix_whether_or_not_the_proxy_removes_it():
 )
 def test_invalid_prefix_or_origin_is_rejected(options):
     with pytest.raises(errors.ConfigError, match=r"prefix|origin"):
-        make_app(InventoryClient("shop"), **options)
+        make_app(InventoryClient("shop"), needs_credential=False, **options)
 
 
 @pytest.mark.slow

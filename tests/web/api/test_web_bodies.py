@@ -67,7 +67,7 @@ async def test_upload_returns_507_if_the_disk_is_full(call, monkeypatch):
 async def test_concurrent_imports_are_limited(distinv_cluster, monkeypatch):
     monkeypatch.setattr(app, "IMPORTS_MAX", 0)
     async with distinv_cluster.client() as client:
-        call = Caller(make_app(client))
+        call = Caller(make_app(client, needs_credential=False))
         rejected = await call("POST", "/imports/receive", body=b"x")
         assert (rejected.status, rejected.json["retryable"]) == (429, True)
         assert (await call("GET", "/items")).status == 200

@@ -27,7 +27,9 @@ class HttpCheckout:
     """The methods of a blocking `Checkout`. The routes need only the backend of the store."""
 
     def __init__(self, store, shop, **settings):
-        self.call = Caller(make_app(SimpleNamespace(_backend=backend_of(store))))
+        self.call = Caller(
+            make_app(SimpleNamespace(_backend=backend_of(store)), needs_credential=False)
+        )
         self.path = f"/checkouts/{shop}"
         self.settings = settings
 

@@ -50,7 +50,7 @@ async def client(cluster):
 
 @pytest.fixture
 def call(client):
-    return Caller(make_app(client, origins=[ORIGIN]))
+    return Caller(make_app(client, needs_credential=False, origins=[ORIGIN]))
 
 
 def placed(quantity, **fields):
@@ -210,9 +210,11 @@ async def test_checkout_has_the_rights_and_locations_of_its_credential(cluster, 
     await call("PUT", "/checkouts/web/at-main", placed(1))
     for rights in "read", "sell":
         async with holder(rights) as client:
-            assert (await Caller(make_app(client))("PUT", ORDER, placed(1))).status == 403
+            assert (
+                await Caller(make_app(client, needs_credential=False))("PUT", ORDER, placed(1))
+            ).status == 403
     async with holder("read,sell", ["back"]) as client:
-        limited = Caller(make_app(client))
+        limited = Caller(make_app(client, needs_credential=False))
         assert (await limited("PUT", ORDER, placed(1))).status == 403
         assert (await limited("PUT", "/checkouts/web/at-main", CANCELLED)).status == 403
         order = placed(4, locations=["back"], preorder=True)
@@ -281,7 +283,7 @@ async def test_warnings_that_do_not_fit_the_headers_are_logged(call, caplog, mon
 async def test_limited_credential_books_the_lines_at_its_locations(cluster, client):
     claims = make_claims("shop", "read,sell", locations=["back"])
     async with cluster.client(None, key=make_credential(KEY, claims)) as holder:
-        call = Caller(make_app(holder))
+        call = Caller(make_app(holder, needs_credential=False))
         version = (await call("PUT", ORDER, placed(1, locations=["back"]))).json["version"]
         lines = [{"sku": "MUG", "quantity": 4, "location": name} for name in ("main", "back")]
         report = {"state": "shipped", "lines": lines, "locations": ["back"], "if_version": version}
@@ -299,6 +301,6 @@ async def test_checkout_is_shared_with_origins_and_counted(call):
 @pytest.mark.slow
 @pytest.mark.parametrize("prefix", ["/checkouts", "/sellable"])
 async def test_released_path_prefix_stays_valid_beside_a_route_of_that_name(client, prefix):
-    call = Caller(make_app(client, path_prefix=prefix))
+    call = Caller(make_app(client, needs_credential=False, path_prefix=prefix))
     assert (await call("GET", f"{prefix}/items/MUG")).json["sku"] == "MUG"
     assert mugs(await call("PUT", prefix + ORDER, placed(1))) == [1, 0, 0]

@@ -30,7 +30,7 @@ async def call():
         await client.receive({"MUG": 5})
         await client.reserve({"MUG": 2}, ttl=60)
         await stock.wait((await client.open_count()).version)
-        yield Caller(make_app(client, stock=stock))
+        yield Caller(make_app(client, needs_credential=False, stock=stock))
 
 
 @pytest.mark.slow
@@ -77,7 +77,7 @@ async def test_level_etag_changes_when_a_reservation_expires(call):
 async def test_etag_from_a_different_history_does_not_match(call):
     """A database that was rolled back reuses versions for different content."""
     async with MemoryCluster(1) as cluster, cluster.client() as client:
-        other = Caller(make_app(client))
+        other = Caller(make_app(client, needs_credential=False))
         await client.put_item("MUG", name="Another mug")
         await client.put_location("back")
         await client.receive({"MUG": 6})

@@ -132,7 +132,9 @@ async def test_error_names_the_first_unknown_sku_without_the_right_to_read():
     key = new_key()
     till = make_credential(key, make_claims("till", "sell"))
     async with MemoryCluster(1, key=key) as cluster, cluster.client(None, key=till) as client:
-        rejected = await Caller(make_app(client))("POST", "/ship", {"lines": {"A": 1, "B": 1}})
+        rejected = await Caller(make_app(client, needs_credential=False))(
+            "POST", "/ship", {"lines": {"A": 1, "B": 1}}
+        )
     assert (rejected.status, rejected.json["skus"]) == (404, ["A"])
 
 

@@ -117,7 +117,7 @@ async def test_opening_too_many_streams_returns_503(
 ) -> None:
     monkeypatch.setattr(app, "STREAMS_MAX", 1)
     async with distinv_cluster.client("web") as client:
-        call = Caller(make_app(client))
+        call = Caller(make_app(client, needs_credential=False))
         async with call.stream("GET", "/watch") as parts:
             await anext(parts)
             busy = await call("GET", "/watch")
@@ -194,7 +194,7 @@ async def test_failed_bearer_client_does_not_affect_other_requests(
         async def __aexit__(self, *_: object) -> None: ...
 
     async with distinv_cluster.client("web") as client:
-        made = make_app(client, open_client=lambda credential: Failing())  # type: ignore[arg-type]
+        made = make_app(client, needs_credential=False, open_client=lambda credential: Failing())  # type: ignore[arg-type]
         call = Caller(made)
         async with made.router.lifespan_context(made):
             for _ in range(2):

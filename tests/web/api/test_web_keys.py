@@ -15,6 +15,7 @@ from distinv import LiveStock, new_key
 from distinv.credentials import make_claims, write_credential
 from distinv.testing import MemoryCluster, jumping_clock
 from distinv.web import access, guards, make_app
+from distinv.web.cookies import credential_cookie
 from distinv.web.problems import busy
 from distinv.wire.keyring import make_credential
 
@@ -42,6 +43,7 @@ async def shop():
         await stock.wait((await client.receive({"MUG": 5})).seq)
         app = make_app(
             client,
+            needs_credential=False,
             open_client=lambda credential: cluster.client(None, key=credential, timeout=2),
             stock=stock,
         )
@@ -168,7 +170,8 @@ async def test_retry_returns_504_while_the_first_request_is_being_read(shop, key
     ],
 )
 async def test_form_with_an_unknown_outcome_keeps_its_key(shop, key, path, fields, signed_in):
-    headers = {"cookie": f"distinv-credential={token('ann')}"} if signed_in else {}
+    name = credential_cookie(shop.client, {})
+    headers = {"cookie": f"{name}={token('ann')}"} if signed_in else {}
     await post(shop, MUG, {"quantity": 1}, **headers)  # Open a session.
     await lose_quorum(shop)
     for _ in range(2):

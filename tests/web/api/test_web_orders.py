@@ -38,7 +38,11 @@ async def call():
         await client.put_location("back")
         await client.receive({"MUG": 10})
         await client.receive({"MUG": 15}, location="back")
-        app = make_app(client, open_client=lambda credential: cluster.client(None, key=credential))
+        app = make_app(
+            client,
+            needs_credential=False,
+            open_client=lambda credential: cluster.client(None, key=credential),
+        )
         async with app.router.lifespan_context(app):
             yield Caller(app)
 

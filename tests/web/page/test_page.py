@@ -233,7 +233,7 @@ async def test_page_hides_stock_without_the_read_right(shop):
     seller, reader = make_credential(KEY, make_claims("a", "sell")), make_claims("a", "read")
     for credential in seller, replace(seller, claims=reader), make_credential(new_key(), reader):
         assert (await shop.sign_in(credential)).status == 403
-        shop.headers["cookie"] = "distinv-credential=" + write_credential(credential).split()[-1]
+        shop.headers["cookie"] = f"{shop.cookie_name()}={write_credential(credential).split()[-1]}"
         assert "Blue mug" not in await shop.text("/")
 
 

@@ -37,7 +37,7 @@ async def test_only_repeated_server_names_get_an_address(caplog, first_leader, d
         server._make = make_with_repeated_name
     label = f"data (127.0.0.3:{twin.address[1]})"
     async with cluster, cluster.client() as client, LiveStock(client) as stock:
-        call = Caller(make_app(client, stock=stock))
+        call = Caller(make_app(client, needs_credential=False, stock=stock))
         await call("GET", "/")
         await client.transfer_leadership(cluster.servers[first_leader].cluster.node_id)
         await cluster.crash(twin)

@@ -55,7 +55,9 @@ async def page(distinv_cluster):
         await client.put_item("MUG")
         await client.receive({"MUG": 2})
         await client.purchase({"MUG": 7}, happened=True, reference="front-1")
-        app = make_app(client, hosts=["localhost"], direct=True, stock=stock)
+        app = make_app(
+            client, needs_credential=False, hosts=["localhost"], direct=True, stock=stock
+        )
         async with app.router.lifespan_context(app):
             await stock.wait()
             yield Visitor(client, stock, app)

@@ -31,7 +31,7 @@ async def test_sign_in_lasts_30_days_only_if_the_box_is_ticked(shop):
 async def test_sign_in_form_names_the_visitor_that_it_replaces(shop):
     assert "Signing in replaces" not in await shop.text("/ui/sign-in")
     assert "Signing in replaces" not in await shop.text(
-        "/ui/sign-in", cookie="distinv-credential=x"
+        "/ui/sign-in", cookie=f"{shop.cookie_name()}=x"
     )
     await shop.sign_in(ANN)
     assert "Signing in replaces &lt;ann&gt;." in await shop.text("/ui/sign-in")

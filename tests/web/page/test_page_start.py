@@ -25,7 +25,9 @@ async def test_first_request_waits_for_the_stock(is_up, status):
         if not is_up:
             await cluster.crash(*cluster.servers)
         async with cluster.client() as client, LiveStock(client) as stock:
-            assert (await Caller(make_app(client, stock=stock))("GET", "/")).status == status
+            assert (
+                await Caller(make_app(client, needs_credential=False, stock=stock))("GET", "/")
+            ).status == status
 
 
 @pytest.mark.slow
@@ -33,7 +35,7 @@ async def test_page_waits_only_once_after_a_start_during_an_outage():
     async with MemoryCluster(1) as cluster:
         cluster.cut(*cluster.servers)
         async with cluster.client(timeout=1) as client, LiveStock(client) as stock:
-            call = Caller(make_app(client, stock=stock))
+            call = Caller(make_app(client, needs_credential=False, stock=stock))
             with anyio.fail_after(1.5):
                 for _ in range(3):
                     assert (await call("GET", "/")).status == 503
@@ -49,7 +51,7 @@ async def test_page_names_the_servers_to_restart_after_a_start_without_a_majorit
             await cluster.crash(server)
         await anyio.sleep(5)
         async with cluster.client() as client, LiveStock(client) as stock:
-            call = Caller(make_app(client, stock=stock))
+            call = Caller(make_app(client, needs_credential=False, stock=stock))
             assert b"Restart these servers: server-1, server-2." in (await call("GET", "/")).body
             with anyio.fail_after(2):
                 await call("GET", "/")
