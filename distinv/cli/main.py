@@ -26,7 +26,7 @@ from distinv.cli.inventory import catalog, counts, queries, reservations, stock,
 from distinv.cli.maintenance import archive, recovery, salvage, verify
 from distinv.cli.output import LogFormatter, PrintFailed, print_json, printing, say
 from distinv.cli.problems import UNAVAILABLE, USAGE_ERROR, describe, exit_status
-from distinv.cli.serving import serve, web
+from distinv.cli.serving import init, serve, web
 from distinv.cli.trials import demo, simulate, torture
 from distinv.errors import (
     DistinvError,
@@ -39,6 +39,7 @@ from distinv.errors import (
 _GROUPS = {
     "run and monitor a cluster": (
         serve.add_to,
+        init.add_to,
         web.add_to,
         status.add_to,
         top.add_to,

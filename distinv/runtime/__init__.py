@@ -7,6 +7,7 @@ Read in this order:
 - `driver.py` is the server loop. `storage_thread.py` and `workers.py` do its blocking work.
 
 `data_dir/` manages a server's files, and `maintenance/` has backup and restore.
+`known_servers.py` records where the clusters of this machine have their data.
 
 The code uses these words:
 

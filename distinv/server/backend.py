@@ -45,6 +45,7 @@ def consensus_backend(settings: Settings, election: ElectionFactory, joins: int)
             election=election(context),
             preempt=settings.preempt,
             joins=joins,
+            awaits_init=settings.awaits_init,
         )
 
     return LogBackend(make_node)

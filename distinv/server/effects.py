@@ -152,8 +152,8 @@ class Effects:
         self.context.endpoint.cluster_id = ClusterId(effect.cluster_id)
         self.announcer.announce_by(now)
         if effect.is_founder:
-            # Without `expect`, a wrong directory is enough to create a second inventory.
-            level = "info" if self.context.settings.expect else "warning"
+            # Nothing shows whether a log service is the intended one.
+            level = "info" if self.context.node.log_status() is None else "warning"
             self.context.log(_describe_founding(self.context), level)
 
 
@@ -161,15 +161,11 @@ def _describe_founding(context: Context) -> str:
     settings = context.settings
     shared_log = context.node.log_status()
     place = settings.data_dir or "memory"
-    if shared_log is not None:
-        place += f", on {shared_log.label}"
-        advice = "start it with the URL of that inventory's log (--log) and an empty data directory"
-    else:
-        advice = (
-            "start it with that inventory's data directory (--data). To join other servers, use "
-            "an empty directory and --expect"
-        )
+    created = f"created a new, empty inventory {settings.cluster_name!r} in {place}"
+    if shared_log is None:
+        return created
     return (
-        f"created a new, empty inventory {settings.cluster_name!r} in {place}. If you expected an "
-        f"existing inventory, stop this server, and {advice}"
+        f"{created}, on {shared_log.label}. If you expected an existing inventory, stop this "
+        "server, and start it with the URL of that inventory's log (--log) and an empty data "
+        "directory"
     )

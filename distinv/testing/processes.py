@@ -130,7 +130,7 @@ class ServerProcesses:
         Args:
             count: Number of servers.
             expect: Number of servers that must be present to bootstrap the cluster. 0 means
-                `count`, and None means however many are discovered.
+                `count`, and None omits `--expect`.
             cluster: Prefix of the cluster's name. A random suffix is added.
             directory: Directory for the servers' data and logs, which is kept afterwards. By
                 default a temporary directory is used and removed.
@@ -557,6 +557,7 @@ def _environment() -> dict[str, str]:
         for name, value in os.environ.items()
         if name not in (KEY_VARIABLE, SERVERS_VARIABLE, "DISTINV_CLUSTER")
     }
+    env["XDG_STATE_HOME"] = os.devnull  # A test cluster leaves no record of its data.
     package = str(Path(distinv.__file__).parents[1])
     env["PYTHONPATH"] = os.pathsep.join(filter(None, (package, env.get("PYTHONPATH", ""))))
     return env

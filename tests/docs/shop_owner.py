@@ -93,7 +93,8 @@ class Terminals:
             if found := _SERVER.search(command):
                 self._serve(command, found[1] or found[2])
                 continue
-            self._wait_for_servers()
+            if "distinv init" not in command:
+                self._wait_for_servers()
             if "distinv web" in command or "watcher.py" in command:
                 self.start(command)
             elif command.startswith("export "):
@@ -102,7 +103,8 @@ class Terminals:
                 if command.startswith("rm "):
                     self.stop()
                 self.run(command, section)
-        self._wait_for_servers()
+        if "--key" not in commands:  # Servers with a key wait for `distinv init`.
+            self._wait_for_servers()
         if "kill " in commands:  # The page says to restart the killed server.
             for command in list(self.running):
                 self.start(command)
@@ -197,7 +199,7 @@ def main() -> None:
             experiments.stop()
         assert shop.ship({"MUG": 5}).seq == 3
 
-        ((_, growing),) = steps(sections(QUICK_START)["growing-your-shop-to-three-servers"])
+        _, growing = next(steps(sections(QUICK_START)["growing-your-shop-to-three-servers"]))
         own.type(growing, "")
         eventually_blocking(
             lambda: sum(server.votes for server in shop.cluster().servers) == 3, DEADLINE_S

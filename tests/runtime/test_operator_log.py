@@ -33,10 +33,9 @@ def logged(caplog, words):
 
 
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])
-@pytest.mark.parametrize("is_shared", [False, True])
-@pytest.mark.parametrize(("expect", "wanted"), [(None, WARNING), (1, INFO)])
+@pytest.mark.parametrize(("is_shared", "wanted"), [(True, WARNING), (False, INFO)])
 async def test_only_the_founder_logs_a_new_inventory(
-    tmp_path, monkeypatch, caplog, is_shared, expect, wanted
+    tmp_path, monkeypatch, caplog, is_shared, wanted
 ):
     monkeypatch.chdir(tmp_path)
     network = MemoryNetwork()
@@ -47,7 +46,7 @@ async def test_only_the_founder_logs_a_new_inventory(
         "config": quick(),
     }
     for _ in range(2):
-        async with Cluster("shop", data_dir="first", expect=expect, **options) as founder:
+        async with Cluster("shop", data_dir="first", **options) as founder:
             await founder.ready()
             async with Cluster("shop", data_dir="second", expect=3, **options) as joiner:
                 await joiner.ready()

@@ -54,6 +54,7 @@ class SeenServer:
     expect: int
     """Number of servers required to bootstrap the cluster; 0 means as many as are found."""
     speaks: tuple[int, int]
+    awaits_init: bool = False
 
 
 @frozen(kw_only=True)
@@ -207,6 +208,7 @@ class BeaconListener:
             beacon.cluster_id,
             beacon.expect,
             (beacon.oldest_protocol, beacon.newest_protocol),
+            beacon.awaits_init,
         )
 
 

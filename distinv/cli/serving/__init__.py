@@ -1,1 +1,1 @@
-"""Commands that run a server or the HTTP API."""
+"""Commands that create a cluster, or run a server or the HTTP API."""

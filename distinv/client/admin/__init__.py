@@ -1,1 +1,1 @@
-"""Requests about the cluster itself: status, key rotation and backups."""
+"""Requests about the cluster itself: creation, status, key rotation and backups."""

@@ -16,6 +16,7 @@ from distinv.errors import DistinvError, PermissionDenied
 from distinv.wire.codec import encode
 from distinv.wire.endpoint import Endpoint
 from distinv.wire.messages import (
+    AdminRequest,
     Answer,
     EndSession,
     KeyAnswer,
@@ -30,7 +31,7 @@ from distinv.wire.messages import (
     StatusRequest,
 )
 
-PollRequest: TypeAlias = StatusRequest | KeyRequest | Query
+PollRequest: TypeAlias = StatusRequest | AdminRequest | KeyRequest | Query
 PollReply: TypeAlias = StatusReply | KeyAnswer | Answer | QueryFailed
 
 

@@ -151,6 +151,7 @@ class Announcer:
             mark=self._mark(),
             forked=forked,
             has_data=self._has_data(),
+            awaits_init=node.bootstrap is not None and node.bootstrap.awaits_init,
         )
 
     def _has_data(self) -> bool:
