@@ -31,7 +31,6 @@ from distinv.transport.buffers import Receiver, fit_datagrams, request_buffer
 from distinv.transport.group_socket import GroupSocket, join, set_multicast_interface
 from distinv.transport.ipv6_socket import Ipv6Socket
 from distinv.transport.lent_socket import reraise_alarm
-from distinv.transport.reply_source import ANCILLARY_BYTES as ANCILLARY_BYTES  # A released name.
 from distinv.transport.reply_source import reply_sources
 from distinv.transport.resolve import is_loopback
 from distinv.transport.sockets import (

@@ -17,6 +17,6 @@ The code uses these words, besides those of `apply`:
   adjusted (`causes`). The *evident* cause is the one that a client assumes without further facts.
 - A `Reason` in `rejections` is unrelated. It is the stored code of a rejection.
 
-On a first reading, skip `compatibility`, `tolerant` and `refusals` (other releases), `barcodes`
+On a first reading, skip `compatibility` and `tolerant` (later releases), `barcodes`
 and `gtins` (scanned codes), `ownership` (partitions) and `split_sheets`.
 """
