@@ -165,12 +165,13 @@ class Plugins:
             PluginError: If no plugin handles the URL's scheme.
         """
         from distinv.sharedlog.api import LogContext
-        from distinv.sharedlog.urls import ChosenLog, parse_url
+        from distinv.sharedlog.urls import ChosenLog, parse_url, split_acceptance
 
         if not isinstance(choice, str):
             return ChosenLog("shared", self.load("log", choice), LogContext("", cluster_name))
         scheme, context = parse_url(choice, cluster_name)
-        return ChosenLog(scheme, self.load("log", scheme), context)
+        context, accepts_loss = split_acceptance(context)
+        return ChosenLog(scheme, self.load("log", scheme), context, accepts_loss)
 
     def load(self, kind: str, choice: object) -> Any:
         """Check a selected factory, and return a wrapper that checks each plugin that it creates.

@@ -48,6 +48,15 @@ class ValueTooLarge(LogUnavailable):
         """Size in bytes of the largest value that the service currently accepts."""
 
 
+class LossRisk(str):
+    """A line of `SharedLog.warnings` about a setting that can lose acknowledged records.
+
+    Unless the URL accepts the risk, no log is created, and an existing log fails the health checks.
+    """
+
+    __slots__ = ()
+
+
 class LogRecord(NamedTuple):
     """A record in the log.
 
@@ -135,7 +144,10 @@ class SharedLog(Protocol):
         ...
 
     async def warnings(self) -> Sequence[str]:
-        """Return a one-line warning and remedy for each setting that could lose records."""
+        """Return a one-line warning and remedy for each doubtful setting.
+
+        Use `LossRisk` for the lines that are serious. The log may not exist yet.
+        """
         ...
 
     async def destroy(self) -> None:
@@ -153,7 +165,7 @@ class LogContext:
     """The arguments passed to a log factory."""
 
     url: str = field(repr=False)
-    """The URL as the user gave it, without `#NAME`.
+    """The URL as the user gave it, without `#NAME` and the option `accept_data_loss`.
 
     Its scheme names the plugin. It may contain a password.
     """

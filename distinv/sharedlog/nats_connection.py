@@ -117,6 +117,10 @@ class Connection:
         self._denied = False
 
     @property
+    def server_id(self) -> str:
+        return str(self._client.info.get("server_id", ""))
+
+    @property
     def offers_jetstream(self) -> bool:
         return bool(self._client.info.get("jetstream"))
 

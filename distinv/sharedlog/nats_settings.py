@@ -80,8 +80,8 @@ def _read_options(query: str) -> dict[str, str]:
     options = dict(parse_qsl(query, keep_blank_values=True))
     if options.keys() - {"replicas", "monitor", "handshake_first"}:
         raise ConfigError(
-            "unknown option in the NATS URL; valid options are replicas, monitor and "
-            "handshake_first"
+            "unknown option in the NATS URL; valid options are replicas, monitor, "
+            "handshake_first and accept_data_loss"
         )
     if options.get("handshake_first") not in (None, "true", "false"):
         raise ConfigError("handshake_first in the NATS URL must be true or false")

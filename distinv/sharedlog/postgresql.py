@@ -36,6 +36,7 @@ from distinv.errors import ConfigError, LogUnavailable
 from distinv.sharedlog.api import Deliver, LogContext, LogRecord, SharedLog
 from distinv.sharedlog.postgresql_connection import Connection, Connector, Row
 from distinv.sharedlog.postgresql_schema import LOCK_CLASS, LaterSchema, has_tables, migrate
+from distinv.sharedlog.postgresql_warnings import setting_warnings
 
 _IDLE_S = 1.0
 """Time without a notification after which a reader polls the tables."""
@@ -119,7 +120,6 @@ WITH gone AS (DELETE FROM distinv.logs WHERE name = $1 RETURNING id),
      blobs AS (DELETE FROM distinv.blobs WHERE log = (SELECT id FROM gone))
 DELETE FROM distinv.records WHERE log = (SELECT id FROM gone)
 """
-_SETTINGS = b"SELECT current_setting('synchronous_standby_names'), current_setting('fsync')"
 
 
 async def open_postgresql(context: LogContext) -> SharedLog:
@@ -199,19 +199,7 @@ class PostgresqlLog:
 
     async def warnings(self) -> Sequence[str]:
         async with self._connection() as connection:
-            [[standbys, fsync]] = await connection.query(_SETTINGS)
-        found = []
-        if not standbys.strip():
-            found.append(
-                "PostgreSQL's synchronous_standby_names is empty, so a failover can lose "
-                "acknowledged records; list the standbys there, as in 'ANY 1 (db2, db3)'"
-            )
-        if fsync != b"on":
-            found.append(
-                "PostgreSQL's fsync is off, so a power failure can lose acknowledged records; "
-                "set fsync = on"
-            )
-        return found
+            return await setting_warnings(connection, self._connector.host_count)
 
     async def destroy(self) -> None:
         await self.trim(await self.last_index())

@@ -233,7 +233,9 @@ class Connector:
         self.read_only = read_only
         self._allow_standby = allow_standby
         self._options = _parse(url)
-        self.hosts = Hosts(_hosts_of(self._options))
+        hosts = _hosts_of(self._options)
+        self.hosts = Hosts(hosts)
+        self.host_count = len(set(hosts))
         self._keep_sessions: set[tuple[Host, str]] = set()
 
     async def connect(self) -> Connection:

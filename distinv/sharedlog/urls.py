@@ -11,6 +11,7 @@ from attrs import evolve, frozen
 
 from distinv.errors import ConfigError
 from distinv.sharedlog.api import LogContext, LogFactory, SharedLog
+from distinv.sharedlog.risks import ACCEPT_OPTION
 
 _SCHEME = re.compile(r"([a-z0-9][a-z0-9_-]{0,31})://")
 _NAME = re.compile(r"[\w.-]{1,50}", re.ASCII)
@@ -21,6 +22,8 @@ class ChosenLog:
     kind: str
     factory: LogFactory
     context: LogContext
+    accepts_loss: bool = False
+    """Whether the URL accepts a service that can lose records."""
 
     @property
     def label(self) -> str:
@@ -47,3 +50,20 @@ def parse_url(url: str, cluster_name: str) -> tuple[str, LogContext]:
             "in a password, write # as %23"
         )
     return scheme[1], LogContext(url, name or cluster_name)
+
+
+def split_acceptance(context: LogContext) -> tuple[LogContext, bool]:
+    """Take the option that accepts data loss out of the URL, because no plugin knows it.
+
+    Return the remaining context and the option's value. Raises ConfigError.
+    """
+    address, _, query = context.url.partition("?")
+    options = query.split("&")
+    given = [option for option in options if option.partition("=")[0] == ACCEPT_OPTION]
+    if not given:
+        return context, False
+    if given not in ([f"{ACCEPT_OPTION}=true"], [f"{ACCEPT_OPTION}=false"]):
+        raise ConfigError(f"{ACCEPT_OPTION} in the log URL must be given once, as true or false")
+    options.remove(given[0])
+    url = f"{address}?{'&'.join(options)}" if options else address
+    return evolve(context, url=url), given[0].endswith("=true")

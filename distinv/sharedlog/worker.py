@@ -20,6 +20,7 @@ from distinv.server.store.snapshot_sender import SnapshotSource
 from distinv.sharedlog import events, records, snapshots
 from distinv.sharedlog.api import VALUE_BYTES_MAX, LogRecord, SharedLog, ValueTooLarge
 from distinv.sharedlog.relay import Relay
+from distinv.sharedlog.risks import check_safe_to_create
 
 T = TypeVar("T")
 
@@ -146,6 +147,8 @@ class LogWorker:
         # Only a server without a cluster may create the log. For any other, a missing header means
         # that the log is lost. Another new server may win, so the header is read back.
         if data is None and (proposed := self._relay.new_header()) is not None:
+            settings = self._relay.settings
+            await check_safe_to_create(log, settings.label, accepts_loss=settings.accepts_loss)
             await log.put(records.HEADER, records.encode(proposed))
             data = await log.get(records.HEADER)
         if data is None:

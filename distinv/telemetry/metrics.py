@@ -256,6 +256,11 @@ def _gauges(tick: Tick) -> Iterator[Metric]:
             "Number of unsafe settings in the log service.",
             len(log.warnings) if log else 0,
         ),
+        (
+            "shared_log_unsafe",
+            "1 if the shared log can lose confirmed sales, and the URL does not accept that.",
+            bool(log and log.risks),
+        ),
         ("store_damaged", "1 if the store is damaged or disputed.", bool(tick.store_problem)),
         ("store_repairs", "Damaged stores replaced since the server started.", tick.repairs),
         ("namesake", "1 if another cluster of this name is serving.", bool(tick.namesakes)),

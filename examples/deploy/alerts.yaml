@@ -32,6 +32,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} sees another cluster of the same name, which can sell the same goods. Run distinv doctor."
+      - alert: DistinvSharedLogUnsafe
+        expr: distinv_shared_log_unsafe == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The shared log of {{ $labels.instance }} can lose confirmed sales. Run distinv doctor."
       - alert: DistinvStoreDamaged
         expr: distinv_store_damaged == 1
         for: 1m

@@ -25,6 +25,7 @@ from distinv.sharedlog import nats_connection, nats_reader
 from distinv.sharedlog.api import VALUE_BYTES_MAX, LogContext, ValueTooLarge
 from distinv.sharedlog.nats import open_nats, stream_names
 from distinv.sharedlog.nats_settings import read_settings
+from distinv.sharedlog.risks import risks_among
 from distinv.testing.conformance.shared_log import read_records
 from distinv.testing.log_services import is_installed, log_service
 from distinv.testing.log_services.nats import NatsService
@@ -400,11 +401,34 @@ async def test_unsafe_settings_produce_warnings():
             )
         async with opened(service.url, "shop") as log:
             await log.put("header", b"h")
-            text = "\n".join(await log.warnings())
-        for expected in ("1 of the 3 replicas", "in memory", "max_msgs", "does not sync"):
-            assert expected in text
-        async with opened(plain) as log:
-            assert "cannot check the NATS sync_interval" in (await log.warnings())[-1]
+            warnings = await log.warnings()
+        risks = "\n".join(risks_among(warnings))
+        for expected in ("in memory", "max_msgs", "does not sync"):
+            assert expected in risks
+        assert "1 of the 3 replicas" in "\n".join(warnings)
+        assert "1 of the 3 replicas" not in risks
+        assert "cannot check the NATS sync_interval" in await risks_at(plain)
+
+
+async def risks_at(url):
+    async with opened(url) as log:
+        return "\n".join(risks_among(await log.warnings()))
+
+
+async def test_log_is_safe_only_if_every_node_is_known_to_sync(nats, monkeypatch):
+    monkeypatch.setattr("distinv.sharedlog.nats_warnings._MONITOR_S", 60)
+    async with log_service("nats") as service:
+        hosts, _, monitors = service.url.partition("?monitor=")
+        one_host = hosts.partition(",")[0]
+        first, second, _ = monitors.split(",")
+        assert await risks_at(service.url) == ""
+        assert await risks_at(f"{one_host}?monitor={monitors}") == ""
+        for listed in (first, f"{first},{second}", f"{first},{first}/,{second}"):
+            assert "of every node" in await risks_at(f"{one_host}?monitor={listed}")
+        silent = await risks_at(f"{hosts}?monitor={first},http://127.0.0.1:1,http://127.0.0.1:2")
+        assert silent.count("does not answer") == 2
+        other_service = nats.url.partition("?monitor=")[2]
+        assert "of every node" in await risks_at(f"{one_host}?monitor={other_service}")
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="needs a second loopback address")

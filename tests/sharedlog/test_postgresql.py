@@ -17,7 +17,7 @@ from support.sharedlog.passwords import assert_no_secret
 from distinv.errors import ConfigError, LogUnavailable
 from distinv.sharedlog import postgresql as postgresql_log
 from distinv.sharedlog import postgresql_connection
-from distinv.sharedlog.api import LogContext
+from distinv.sharedlog.api import LogContext, LossRisk
 from distinv.sharedlog.postgresql import PostgresqlLog, open_postgresql
 from distinv.testing.conformance.shared_log import read_records
 from distinv.testing.log_services import is_installed, log_service
@@ -166,14 +166,60 @@ async def test_connection_sets_tcp_timeouts_of_ten_seconds(empty):
     assert tcp["idle"] + tcp["interval"] * tcp["count"] == tcp["timeout"] / 1000 == 10
 
 
-async def test_unsafe_settings_produce_warnings(empty):
+async def until_warned(log, text):
+    """Wait for the only warning, and check that it is a risk. A reload takes effect later."""
+    while not (warnings := await log.warnings()):
+        pass
+    [warning] = warnings
+    assert isinstance(warning, LossRisk)
+    assert text in warning
+
+
+async def test_single_node_is_safe_until_fsync_is_off(empty):
     async with opened(empty.url) as log:
-        [warning] = await log.warnings()
-        assert "synchronous_standby_names" in warning
-        await empty.sql("ALTER SYSTEM SET fsync = off", "SELECT pg_reload_conf()")
-        while "fsync is off" not in (await log.warnings())[-1]:
+        assert await log.warnings() == []
+        await empty.sql("ALTER SYSTEM SET fsync = off", RELOAD)
+        try:
+            await until_warned(log, "fsync is off")
+        finally:
+            await empty.sql("ALTER SYSTEM RESET fsync", RELOAD)
+        while await log.warnings():
             pass
-        await empty.sql("ALTER SYSTEM RESET fsync", "SELECT pg_reload_conf()")
+
+
+async def test_several_hosts_without_a_synchronous_standby_are_a_risk(empty):
+    async with opened(empty.url.replace("@", "@127.0.0.1:1,")) as log:
+        await until_warned(log, "several PostgreSQL hosts, but synchronous_standby_names")
+
+
+async def test_slot_of_a_stopped_standby_is_a_risk(empty):
+    await empty.sql("SELECT pg_create_physical_replication_slot('db2')")
+    try:
+        async with opened(empty.url) as log:
+            await until_warned(log, "synchronous_standby_names")
+    finally:
+        await empty.sql("SELECT pg_drop_replication_slot('db2')")
+
+
+async def test_role_that_cannot_see_standbys_only_gets_a_warning(empty):
+    await empty.sql("REVOKE SELECT ON pg_stat_replication FROM PUBLIC")
+    try:
+        async with opened(empty.url) as log:
+            [warning] = await log.warnings()
+    finally:
+        await empty.sql("GRANT SELECT ON pg_stat_replication TO PUBLIC")
+    assert "cannot see whether PostgreSQL has a standby" in warning
+    assert not isinstance(warning, LossRisk)
+
+
+@pytest.mark.extended
+@pytest.mark.skipif(not is_installed("postgresql"), reason="PostgreSQL is not installed")
+async def test_asynchronous_standby_that_the_url_omits_is_a_risk():
+    async with log_service("postgresql") as service:
+        primary = service.url.partition(",")[0] + "/distinv"
+        await service.sql("ALTER SYSTEM SET synchronous_standby_names = ''", RELOAD)
+        async with opened(primary) as log:
+            await until_warned(log, "has a standby")
 
 
 def notify(payload):

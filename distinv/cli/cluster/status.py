@@ -44,7 +44,8 @@ def add_to(commands: Commands) -> None:
         "--check",
         action="store_true",
         help="health check: print one line, and exit with 0 only if the cluster can commit and "
-        "read, no store is damaged, and no other cluster of its name is serving",
+        "read, no store is damaged, its shared log is safe, "
+        "and no other cluster of its name is serving",
     )
     parser.add_argument(
         "--digest",
@@ -75,13 +76,13 @@ def run(options: argparse.Namespace) -> int:
 
 
 async def _check(client: InventoryClient, timeout: float | None) -> int:
-    """Check that the cluster can read and commit, and has intact stores and no namesake.
+    """Check that the cluster can read and commit, with intact stores, a safe log and no namesake.
 
     Return the current seq.
     """
     page = await client.list_items(limit=1, timeout=timeout)
     status = await client.cluster(digest=False, timeout=timeout)
-    if problems := (*status.namesakes, *status.store_problems):
+    if problems := (*status.namesakes, *status.store_problems, *status.log_risks):
         raise Unavailable(f"{'; '.join(problems)}. Run `distinv doctor`.")
     await client.check_commits(timeout=timeout)
     return page.as_of

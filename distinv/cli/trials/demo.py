@@ -204,6 +204,7 @@ async def _use_log(
     import anyio
 
     from distinv.plugins.manager import Plugins
+    from distinv.sharedlog.risks import check_safe_to_create
     from distinv.testing.log_services import log_service
 
     if log in ("postgresql", "nats"):
@@ -216,6 +217,7 @@ async def _use_log(
     chosen = Plugins().log(log, servers.cluster)
     opened = await stack.enter_async_context(aclosing(await chosen.open()))
     await opened.last_index()  # Report a bad URL once, before any server starts.
+    await check_safe_to_create(opened, chosen.label, accepts_loss=chosen.accepts_loss)
 
     async def remove() -> None:
         with anyio.move_on_after(_LOG_REMOVAL_S, shield=True):

@@ -25,6 +25,7 @@ from distinv.runtime.maintenance.recovery import copy_everything
 from distinv.runtime.maintenance.stores import BackupInfo, reporting_os_errors
 from distinv.sharedlog import records, snapshots
 from distinv.sharedlog.api import VALUE_BYTES_MAX, LogFactory, SharedLog
+from distinv.sharedlog.risks import check_safe_to_create
 
 
 async def restore_to_log(
@@ -41,7 +42,7 @@ async def restore_to_log(
     For `keep_numbers` and `until`, see `restore.restore`.
 
     Raises:
-        ConfigError: The log already exists, or the backup does not.
+        ConfigError: The log already exists, its service can lose records, or the backup is missing.
         StorageError: The backup is empty or damaged.
         LogUnavailable: The log service failed. The call can be retried.
     """
@@ -57,6 +58,7 @@ async def restore_to_log(
     async with aclosing(await chosen.open()) as opened:
         if await opened.get(records.HEADER) is not None:
             raise taken
+        await check_safe_to_create(opened, chosen.label, accepts_loss=chosen.accepts_loss)
         with scratch_dir() as folder:
             snapshot, info = await anyio.to_thread.run_sync(
                 _prepare, path, folder, header, keep_numbers, until

@@ -129,8 +129,8 @@ class PostgresqlService(LogService):
 
     async def _start(self, node: int) -> None:
         # On startup PostgreSQL syncs about a thousand files, which takes seconds and protects
-        # against none of the injected faults. Only standbys skip the sync, because clients would
-        # warn about a primary that runs without fsync.
+        # against none of the injected faults. Only standbys skip the sync, because servers
+        # refuse a primary that runs without fsync.
         self._configure(node, fsync=node == self._primary)
         (self._directory / f".s.PGSQL.{self._ports[node]}.lock").unlink(missing_ok=True)
         self._spawn(node, self._program, "-D", self._data(node), "-p", str(self._ports[node]))
