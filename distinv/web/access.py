@@ -1,7 +1,8 @@
 """Selection of the client for a request: the application's own, or one for a bearer credential.
 
 Each credential gets a separate client, which talks to the cluster under the holder's name. The
-servers therefore enforce its rights, as they do for any other client.
+servers therefore enforce its rights, as they do for any other client. An open client keeps dialing
+the servers, so the client of a refused credential is closed once no request uses it.
 """
 
 from __future__ import annotations
@@ -9,13 +10,15 @@ from __future__ import annotations
 import logging
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
+from http import HTTPStatus
 
 import anyio
 from anyio.abc import TaskGroup
 
+from distinv.api.backend import backend_of
 from distinv.client.client import InventoryClient
 from distinv.credentials import CREDENTIAL_PREFIX, Credential, read_credential
-from distinv.errors import ConfigError, DistinvError, Unavailable
+from distinv.errors import ConfigError, DistinvError, PermissionDenied, Unavailable
 from distinv.web.cookies import credential_cookie, token_in_cookie
 from distinv.web.problems import RequestError, busy
 
@@ -30,13 +33,18 @@ CLIENTS_MAX = 100
 At the limit, the client that has been idle longest is closed to make room.
 """
 
+_DENIAL_CHECK_S = 5.0
+"""Interval at which an unused client is checked for a refusal that no request has seen."""
+
 BEARER_CHALLENGE = {"WWW-Authenticate": 'Bearer realm="distinv"'}
 
 
 class _Bearer:
-    def __init__(self, client: InventoryClient) -> None:
+    def __init__(self, token: str, client: InventoryClient) -> None:
+        self.token = token
         self.client = client
         self.requests = 0
+        self.was_refused = False
         self.opened = anyio.Event()
         self.problem: DistinvError | None = None
         self.end = anyio.Event()
@@ -97,8 +105,17 @@ class Access:
             if bearer.problem is not None:
                 raise bearer.problem
             yield bearer.client
+        except PermissionDenied:
+            bearer.was_refused = True
+            raise
+        except RequestError as rejection:
+            if rejection.status == HTTPStatus.UNAUTHORIZED:
+                bearer.was_refused = True
+            raise
         finally:
             bearer.requests -= 1
+            if bearer.was_refused and not bearer.requests:
+                self._close(bearer)
 
     def _bearer(self, authorization: str) -> _Bearer:
         token, credential = _read(authorization)
@@ -109,20 +126,34 @@ class Access:
         bearer = self._bearers.pop(token, None)
         if bearer is None:
             self._make_room()
-            bearer = _Bearer(self._open_client(credential))
-            self._group.start_soon(self._serve, token, bearer)
+            bearer = _Bearer(token, self._open_client(credential))
+            self._group.start_soon(self._serve, bearer)
         self._bearers[token] = bearer
         return bearer
 
     def _make_room(self) -> None:
         if len(self._bearers) < CLIENTS_MAX:
             return
-        idle = next((each for each, one in self._bearers.items() if not one.requests), None)
+        idle = next((bearer for bearer in self._bearers.values() if not bearer.requests), None)
         if idle is None:
             raise busy("Too many credentials are in use at the same time. Try again later.")
-        self._bearers.pop(idle).end.set()
+        self._close(idle)
 
-    async def _serve(self, token: str, bearer: _Bearer) -> None:
+    def _close(self, bearer: _Bearer) -> None:
+        """Let `_serve` close the client. The next request with its credential gets a new one."""
+        if self._bearers.get(bearer.token) is bearer:
+            del self._bearers[bearer.token]
+        bearer.end.set()
+
+    async def _wait_for_end(self, bearer: _Bearer) -> None:
+        while not bearer.end.is_set():
+            with anyio.move_on_after(_DENIAL_CHECK_S):
+                await bearer.end.wait()
+            # The servers may have been down during the last request, or have dropped the key since.
+            if not bearer.requests and _is_denied(bearer.client):
+                self._close(bearer)
+
+    async def _serve(self, bearer: _Bearer) -> None:
         """Open the client for a credential, wait until it is no longer needed, and close it.
 
         Opening and closing must happen in the same task.
@@ -132,7 +163,7 @@ class Access:
                 bearer.opened.set()
                 self._open.append(bearer.client)
                 try:
-                    await bearer.end.wait()
+                    await self._wait_for_end(bearer)
                 finally:
                     self._open.remove(bearer.client)
                     self._retries_of_closed += _retries_of(bearer.client)
@@ -142,8 +173,12 @@ class Access:
             bearer.problem = error if isinstance(error, DistinvError) else unknown
         finally:
             bearer.opened.set()
-            if self._bearers.get(token) is bearer:
-                del self._bearers[token]
+            self._close(bearer)
+
+
+def _is_denied(client: InventoryClient) -> bool:
+    driver = backend_of(client).driver
+    return driver is not None and driver.session.router.is_denied
 
 
 def _retries_of(client: InventoryClient) -> int:
