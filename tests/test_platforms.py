@@ -36,6 +36,7 @@ LINUX_TOOLS = ("testing/torture/", "testing/fuzzing/", "testing/log_services/")
 GUARDED = {
     "transport/accounts.py": {"os.geteuid", "os.getuid"},
     "_util/durable.py": {"import fcntl"},
+    "_util/permissions.py": {"os.chown"},
     "cli/cluster/keys.py": {"os.fchmod"},
     "cli/serving/stopping.py": {"open_signal_receiver"},
     "files/parsing/workbook.py": {"signal.SIGXCPU"},

@@ -9,6 +9,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
+from distinv._util.permissions import create_private
 from distinv._util.platforms import positional_io
 from distinv._util.progress import report
 
@@ -67,9 +68,13 @@ def _read(descriptor: int, start: int, end: int) -> Chunk:
 
 
 def copy_readable(source: Path, target: Path) -> list[range]:
-    """Copy a file with zeros for its unreadable sectors, and return their byte ranges."""
+    """Copy a file with zeros for its unreadable sectors, and return their byte ranges.
+
+    A new `target` is private.
+    """
     unreadable = []
     size_bytes = source.stat().st_size
+    create_private(target)
     with naming(target), target.open("wb") as copy:
         for chunk in read_chunks(source):
             end = chunk.offset + chunk.size_bytes

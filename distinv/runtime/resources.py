@@ -17,6 +17,7 @@ import anyio.to_thread
 from attrs import define, field, frozen
 
 from distinv._util.blame import blaming
+from distinv._util.permissions import PRIVATE_DIRECTORY
 from distinv._util.plugin_results import required_result
 from distinv.config import Config
 from distinv.discovery.api import DiscoveryFactory
@@ -417,7 +418,7 @@ def _open_store(plan: Plan, *, in_memory: bool) -> StateMachine:
     if in_memory:
         return StateMachine(limits=plan.config.limits)
     try:
-        plan.data_dir.mkdir(parents=True, exist_ok=True)
+        plan.data_dir.mkdir(PRIVATE_DIRECTORY, parents=True, exist_ok=True)
     except OSError as error:
         raise disk_failure(plan.data_dir, error) from error
     return StateMachine(str(plan.data_dir / STORE_FILE), plan.config.limits)

@@ -10,6 +10,7 @@ replacement. `kept_stores.py` keeps the stores that were replaced.
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable
 from contextlib import closing, suppress
 from enum import Enum, auto
@@ -19,7 +20,7 @@ from typing import NamedTuple, Protocol, cast
 
 import msgspec
 
-from distinv._util.permissions import restrict_like
+from distinv._util.permissions import PRIVATE, keep_mode
 from distinv.config import Limits
 from distinv.entry import SnapshotHead
 from distinv.errors import StorageError, StoreDamaged
@@ -241,6 +242,8 @@ class FileSnapshots:
         self._head = data_dir / HEAD_FILE
         self._outvoted = data_dir / _OUTVOTED
         self._made = 0
+        self._moved_store: os.stat_result | None = None
+        """The status of the store that a repair has moved away, whose successor keeps its mode."""
         try:
             for left in data_dir.iterdir() if data_dir.exists() else ():
                 if OUTGOING_SNAPSHOT.fullmatch(left.name):
@@ -278,7 +281,7 @@ class FileSnapshots:
 
     def mark_outvoted(self) -> None:
         try:
-            self._outvoted.touch()
+            self._outvoted.touch(PRIVATE)
             sync_directory(self.data_dir)
         except OSError as error:
             raise disk_failure(self.data_dir, error) from error
@@ -288,12 +291,18 @@ class FileSnapshots:
             raise StoreDamaged(f"a majority contradicted the store, as {self._outvoted} records")
 
     def set_aside(self) -> None:
-        kept_stores.keep_damaged(self.data_dir / STORE_FILE)
+        self._move_store(kept_stores.keep_damaged)
         self._clear_outvoted()
 
     def keep_uncompared(self) -> None:
-        kept_stores.keep_uncompared(self.data_dir / STORE_FILE)
+        self._move_store(kept_stores.keep_uncompared)
         self._clear_outvoted()
+
+    def _move_store(self, move: Callable[[Path], None]) -> None:
+        store = self.data_dir / STORE_FILE
+        with suppress(OSError):  # The store may be lost.
+            self._moved_store = store.stat()
+        move(store)
 
     def _clear_outvoted(self) -> None:
         try:
@@ -302,7 +311,7 @@ class FileSnapshots:
             raise disk_failure(self.data_dir, error) from error
 
     def keep_contradicted(self) -> None:
-        kept_stores.keep_contradicted(self.data_dir / STORE_FILE)
+        self._move_store(kept_stores.keep_contradicted)
 
     def contradicted(self) -> list[str]:
         return [str(folder) for folder in kept_stores.contradicted_stores(self.data_dir)]
@@ -320,9 +329,8 @@ class FileSnapshots:
         self.discard()
         self._make_room(head.size_bytes + head.size_bytes // 10)
         try:
-            self._incoming.touch()
-            with suppress(FileNotFoundError):  # A repair has moved the store away.
-                restrict_like(self._incoming, self.data_dir / STORE_FILE)
+            self._incoming.touch(PRIVATE)
+            self._head.touch(PRIVATE)
             self._head.write_bytes(msgspec.msgpack.encode(head))
         except OSError as error:
             raise disk_failure(self.data_dir, error) from error
@@ -366,6 +374,9 @@ class FileSnapshots:
 
     def install(self, head: SnapshotHead) -> StateMachine:
         store = self.data_dir / STORE_FILE
+        if self._moved_store is not None:
+            with suppress(OSError):  # The new store then stays private.
+                keep_mode(self._incoming, self._moved_store)
         # The head file stays, because `reconcile` needs it.
         install_snapshot(self._incoming, store)
         return StateMachine(str(store), self._limits)

@@ -12,6 +12,7 @@ from pathlib import Path
 
 from distinv._util import platforms
 from distinv._util.durable import sync_descriptor, sync_path
+from distinv._util.permissions import PRIVATE_DIRECTORY
 from distinv._util.platforms import positional_io
 
 _ZEROS = bytes(64 << 10)
@@ -26,10 +27,18 @@ class Files:
     """The real file system."""
 
     def make_directory(self, path: Path) -> None:
-        """Durably create the directory `path` and any missing parents."""
+        """Durably create the private directory `path` and any missing parents."""
+        self.make_parents(path)
+        self._make(path, PRIVATE_DIRECTORY)
+
+    def make_parents(self, path: Path) -> None:
+        """Durably create the missing parents of `path`. Other users may need them too."""
         if not path.parent.exists():
-            self.make_directory(path.parent)
-        path.mkdir(exist_ok=True)
+            self.make_parents(path.parent)
+            self._make(path.parent, 0o777)
+
+    def _make(self, path: Path, mode: int) -> None:
+        path.mkdir(mode, exist_ok=True)
         self.sync_directory(path)
         with suppress(PermissionError):  # If we cannot open the parent, we did not create it.
             self.sync_directory(path.parent)

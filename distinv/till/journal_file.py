@@ -13,6 +13,7 @@ from typing import NamedTuple
 from distinv._util.descriptors import Descriptor
 from distinv._util.forks import process_key
 from distinv._util.paths import real_path
+from distinv._util.permissions import PRIVATE, prepare_database
 from distinv.errors import ConfigError, UpgradeNeeded
 from distinv.till.journal_recovery import (
     FIRST_VERSION,
@@ -77,6 +78,7 @@ class JournalFile:
             is_lone_copy = not any(os.path.exists(self.path + end) for end in (".lock", "-wal"))
             self._lock_file(resources)
             recover(Path(self.path), lambda database: self._check_identity(database, owner))
+            prepare_database(self.path)
             self._database = sqlite3.connect(
                 self.path, isolation_level=None, check_same_thread=False
             )
@@ -88,7 +90,7 @@ class JournalFile:
             self._resources = resources.pop_all()
 
     def _lock_file(self, resources: ExitStack) -> None:
-        lock = Descriptor(f"{self.path}.lock", os.O_RDWR | os.O_CREAT, 0o666)
+        lock = Descriptor(f"{self.path}.lock", os.O_RDWR | os.O_CREAT, PRIVATE)
         resources.callback(lock.close)
         try:
             lock.lock()

@@ -14,7 +14,6 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from distinv._util import platforms
-from distinv._util.permissions import restrict_like
 from distinv._util.progress import report
 from distinv._util.scratch import scratch_dir
 from distinv.errors import ConfigError, StorageError, StoreDamaged
@@ -63,8 +62,7 @@ def check_new(path: Path) -> None:
 def copy_in_use(store: Path, path: Path) -> None:
     """Copy a store that may be in use. Retry if its server installs a snapshot meanwhile.
 
-    Without the retry, the copy could be incomplete or lack the data in the write-ahead log. `path`
-    must be in a scratch directory, because the copy gets its permissions only at the end.
+    Without the retry, the copy could be incomplete or lack the data in the write-ahead log.
     """
     for _ in range(_TRIES):
         before = store.stat().st_ino
@@ -76,7 +74,6 @@ def copy_in_use(store: Path, path: Path) -> None:
                 raise
         else:
             if _is_unchanged(store, before):
-                restrict_like(path, store)
                 return
     raise StorageError(
         f"cannot copy {store}: the server installed a new snapshot during every attempt; try "

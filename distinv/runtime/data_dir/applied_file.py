@@ -21,6 +21,7 @@ from zlib import crc32
 from distinv._util import platforms
 from distinv._util.descriptors import Descriptor
 from distinv._util.field_types import HASH_BYTES
+from distinv._util.permissions import PRIVATE
 from distinv._util.platforms import positional_io
 from distinv.storage.failures import disk_failure
 
@@ -49,7 +50,7 @@ class AppliedFile:
         self._path = data_dir / APPLIED_FILE
         self._index = -1
         try:
-            self._file = Descriptor(self._path, os.O_WRONLY | os.O_CREAT, 0o644)
+            self._file = Descriptor(self._path, os.O_WRONLY | os.O_CREAT, PRIVATE)
         except OSError as error:
             raise disk_failure(self._path, error) from error
         try:

@@ -27,6 +27,7 @@ from contextlib import suppress
 from itertools import count
 from pathlib import Path
 
+from distinv._util.permissions import PRIVATE_DIRECTORY
 from distinv.inventory.database.file import sync_directory
 from distinv.runtime.data_dir import own_files
 from distinv.runtime.data_dir.old_data import archives_of_lost_journals
@@ -160,7 +161,7 @@ def _move(store: Path, folder: Path) -> None:
     """Move a store with its write-ahead log, which may hold its latest commands."""
     wal = store.with_name(f"{store.name}-wal")
     try:
-        folder.mkdir(exist_ok=True)
+        folder.mkdir(PRIVATE_DIRECTORY, exist_ok=True)
         # The log is linked first, because SQLite would delete one that a crash had left behind.
         with suppress(OSError):  # There may be no log, or the disk may not support hard links.
             os.link(wal, folder / wal.name)

@@ -19,6 +19,7 @@ import errno
 from collections.abc import Sequence
 from pathlib import Path
 
+from distinv._util.permissions import PRIVATE_DIRECTORY
 from distinv._util.reading import copy_readable
 from distinv.entry import NodeId
 from distinv.inventory.database.file import sync_directory, sync_file
@@ -57,7 +58,7 @@ def _begin(data_dir: Path, reason: ResetReason) -> None:
     """Create the unfinished archive. It gets its name only when it describes its reason."""
     folder = data_dir / NEW_ARCHIVE
     own_files.delete(folder)  # An earlier attempt may have had another reason.
-    folder.mkdir(exist_ok=True)
+    folder.mkdir(PRIVATE_DIRECTORY, exist_ok=True)
     _write_marker(folder / SUCCESSOR, f"{reason.successor:016x}")
     # A lost journal and a rolled-back disk both leave `outdated-<server id>/`. Only this file tells
     # them apart.
@@ -109,7 +110,7 @@ def _finish(data_dir: Path, storage_files: Sequence[Path]) -> None:
 
 def _move(source: Path, target: Path) -> None:
     """Move a file, even if the operator has put the journal on another disk."""
-    target.parent.mkdir(exist_ok=True)
+    target.parent.mkdir(PRIVATE_DIRECTORY, exist_ok=True)
     try:
         source.replace(target)
     except OSError as error:

@@ -9,6 +9,7 @@ from typing import TypeVar
 import msgspec
 
 from distinv._util.durable import replacement
+from distinv._util.permissions import create_private, keep_mode
 from distinv.runtime.maintenance.ownership import give
 from distinv.storage.failures import disk_failure
 
@@ -19,7 +20,10 @@ def save_text(path: Path, text: str) -> None:
     """Replace a file atomically and durably. Raises StorageError."""
     try:
         with replacement(path, name=f"{path.name}.new") as new:
+            create_private(new)
             new.write_text(text, "utf-8")
+            if path.exists():
+                keep_mode(new, path.stat())
             give(new, like=path.parent)
     except OSError as error:
         raise disk_failure(path, error) from error

@@ -13,6 +13,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from distinv._util.permissions import PRIVATE
 from distinv.runtime.maintenance.ownership import give
 
 if TYPE_CHECKING:
@@ -51,7 +52,7 @@ class UpToDateFile:
     def _create(self) -> None:
         """Create a missing file with the time that means "never"."""
         with suppress(OSError):
-            self._path.touch(exist_ok=False)
+            self._path.touch(PRIVATE, exist_ok=False)
             os.utime(self._path, (_NEVER_S, _NEVER_S))
             give(self._path, like=self._path.parent)
 

@@ -8,7 +8,6 @@ from pathlib import Path
 from attrs import evolve
 
 from distinv._util.paths import real_path
-from distinv._util.permissions import restrict_like
 from distinv.errors import ConfigError, StorageError
 from distinv.inventory.database.backup import write_backup
 from distinv.inventory.database.contents import read_state
@@ -62,7 +61,6 @@ def back_up(data_dir: Path, path: Path) -> BackupInfo:
             raise StorageError(f"{store} is still empty; try again in a moment")
         with staging(path) as copy:
             copy_in_use(store, copy)
-            restrict_like(copy, data_dir)
             try:
                 backlog.apply_to(copy)
             finally:  # If applying failed, the likely cause is damage, so report that.

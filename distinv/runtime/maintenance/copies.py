@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from distinv._util.permissions import restrict_like
 from distinv._util.reading import copy_file
 from distinv.inventory.database.copying import copy_in_use, publish, staging
 from distinv.inventory.database.read_only import side_file
@@ -15,7 +14,5 @@ __all__ = ["copy_at_rest", "copy_in_use", "publish", "staging"]
 def copy_at_rest(store: Path, path: Path) -> None:
     """Copy an unused store and its write-ahead log into a scratch directory. Raises OSError."""
     copy_file(store, path)
-    restrict_like(path, store)
     if (wal := side_file(store, "-wal")).exists():
         copy_file(wal, side_file(path, "-wal"))
-        restrict_like(side_file(path, "-wal"), store)

@@ -17,6 +17,7 @@ from attrs import evolve
 
 from distinv._util.entropy import random_id
 from distinv._util.paths import real_path
+from distinv._util.permissions import PRIVATE_DIRECTORY
 from distinv._util.progress import report
 from distinv.config import Limits, text_name
 from distinv.entry import ClusterId, NodeId, Position, Voter, VoterSet
@@ -90,7 +91,7 @@ def create_data_dir(
     name = name_for(store, cluster_name)
     node = random_id()
     voters = VoterSet(name, ClusterId(random_id()), (Voter(node, server_name),))
-    data_dir.mkdir(parents=True)
+    data_dir.mkdir(PRIVATE_DIRECTORY, parents=True)
     target = data_dir / STORE_FILE
     info = copy_for_cluster(store, target, voters, keep_numbers=keep_numbers, until=until)
     with closing(journal_storage(StorageContext(data_dir))) as storage:

@@ -10,7 +10,6 @@ from pathlib import Path
 from attrs import evolve, frozen
 from msgspec.structs import replace
 
-from distinv._util.permissions import restrict_like
 from distinv._util.reading import copy_file, copy_readable
 from distinv.entry import Entry
 from distinv.errors import ConfigError, InsufficientStock, StorageError, StoreDamaged
@@ -122,8 +121,6 @@ def salvage(source: Path, target: Path) -> Salvaged:
         except sqlite3.Error as error:
             raise StorageError(f"{target} cannot be written: {error}") from error
         info = summarize(made)
-        restrict_like(made, store)
-        restrict_like(made, source)
         publish(made, target)
     return evolve(found, cluster_name=info.cluster_name, seq=info.seq)
 

@@ -124,6 +124,8 @@ def test_reading_a_store_leaves_no_files_owned_by_the_reader(
             shutil.copyfile(state.parent / f"backup{suffix}", node / f"store.sqlite3{suffix}")
     os.chown(node / "store.sqlite3-wal", SERVICE, SERVICE)
     node.chmod(0o777)
+    for path in node.rglob("*"):  # The owner lets the other user read.
+        path.chmod(0o755 if path.is_dir() else 0o644)
     with as_user(reader):
         assert verify(node).seq == 2
     assert owners(state) == {(SERVICE, SERVICE)}
