@@ -54,7 +54,7 @@ async def time_previews(lines: int) -> dict[str, float]:
     logging.disable(logging.WARNING)
     seconds = {}
     async with MemoryCluster(1) as cluster, cluster.client() as client, LiveStock(client) as stock:
-        transport = httpx.ASGITransport(make_app(client, stock=stock))
+        transport = httpx.ASGITransport(make_app(client, needs_credential=False, stock=stock))
         async with httpx.AsyncClient(
             transport=transport, base_url="http://localhost", follow_redirects=True
         ) as browser:

@@ -42,6 +42,8 @@ async def web_process(servers: ServerProcesses) -> AsyncIterator[tuple[int, int]
         "--log-level",
         "error",
     ]
+    if servers.key is not None:
+        command.append("--trust-proxy")  # The benchmark's requests carry no credential.
     async with await anyio.open_process([*command, *servers.client_arguments], stderr=None) as web:
         try:
             assert web.stdout is not None
