@@ -54,6 +54,11 @@ _NEXT_FROM_STORE = (
 )
 _NEXT_RENAMED = "This is a separate cluster, so cluster {original!r} is not affected."
 
+_REVOCATIONS_LOST = (
+    "Credentials that were revoked after {since} work again. Repeat each `distinv revoke` as soon "
+    "as the server runs."
+)
+
 _LOG_WARNING = (
     "This creates a new shared log from {data}, whose log ends at entry {index}. Stop all "
     "servers, and recover from the server with the highest entry number. Commands that are "
@@ -233,7 +238,10 @@ def _restore(options: argparse.Namespace) -> int:
         else:
             found = run_on("asyncio", partial(restore_to_log, options.file, options.log, **how))
             done = "created a shared log for"
-    return _report(options, found, done, _advice_after_restore(options, found))
+    caution = ""
+    if found.original_name:  # The file of an `InventoryStore` has no credentials.
+        caution = _REVOCATIONS_LOST.format(since="the backup")
+    return _report(options, found, done, _advice_after_restore(options, found), caution=caution)
 
 
 def _advice_after_restore(options: argparse.Namespace, found: BackupInfo) -> str:
@@ -267,24 +275,27 @@ def _recover(options: argparse.Namespace) -> int:
             f"{options.data} belongs to cluster {found.cluster_name!r}, not {options.force!r}; "
             "--force must match the cluster name"
         )
-    if options.log is not None:
-        create = partial(recover_to_log, options.data, options.log)
-        return _run(
-            options, lambda: run_on("asyncio", create), "created a shared log for", _NEXT_ON_LOG
-        )
-    return _run(options, lambda: recover(options.data), "recovered", _NEXT)
-
-
-def _run(
-    options: argparse.Namespace, operation: Callable[[], BackupInfo], done: str, advice: str = ""
-) -> int:
     with showing_progress():
-        found = operation()
-    return _report(options, found, done, advice)
+        if options.log is None:
+            recovered = recover(options.data)
+            done = "recovered"
+            advice = _NEXT
+        else:
+            recovered = run_on("asyncio", partial(recover_to_log, options.data, options.log))
+            done = "created a shared log for"
+            advice = _NEXT_ON_LOG
+    caution = _REVOCATIONS_LOST.format(since="that time")
+    return _report(options, recovered, done, advice, caution=caution)
 
 
 def _report(
-    options: argparse.Namespace, found: BackupInfo, done: str, advice: str = "", rejection: str = ""
+    options: argparse.Namespace,
+    found: BackupInfo,
+    done: str,
+    advice: str = "",
+    *,
+    caution: str = "",
+    rejection: str = "",
 ) -> int:
     from distinv.model import datetime_of
 
@@ -316,6 +327,9 @@ def _report(
             f"dropped {dropped.commands} later command{'s' * (dropped.commands != 1)}; the backup "
             f"ends at seq {dropped.seq} ({format_time(end)})"
         )
+    if caution:
+        value["caution"] = caution
+        lines.append(caution)
     if advice:
         lines.append(advice)
     return show_lines(options, value, *lines)

@@ -74,6 +74,8 @@ def test_backup_and_restore_round_trip(node: Stopped, distinv: CommandLine, tmp_
     target = tmp_path / "new"
     restored = distinv("restore", str(backup), "--data", str(target), "--json")
     assert {**restored.json, "time": ""} == {
+        "caution": "Credentials that were revoked after the backup work again. Repeat each "
+        "`distinv revoke` as soon as the server runs.",
         "cluster": node.cluster,
         "seq": 2,
         "time": "",
@@ -236,11 +238,12 @@ def test_restore_until_prints_what_is_kept_and_dropped(
 ) -> None:
     backup = str(tmp_path / "backup")
     distinv("backup", backup, "--data", str(node.data_dir))
-    kept, dropped, advice = distinv(
+    kept, dropped, caution, advice = distinv(
         "restore", backup, "--data", str(tmp_path / "a"), "--until", "2"
     ).out.splitlines()
     assert kept.startswith(f"restored cluster '{node.cluster}' up to seq 1 (20")
     assert dropped.startswith("dropped 1 later command; the backup ends at seq 2 (20")
+    assert caution.startswith("Credentials that were revoked after the backup")
     assert advice.startswith("Start this server first.")
     ran = distinv("restore", backup, "--data", str(tmp_path / "b"), "--until", "2", "--json")
     assert ran.json["dropped"]["commands"] == 1

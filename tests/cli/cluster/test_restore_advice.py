@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+
 import pytest
 
 from distinv import InventoryStore
@@ -33,3 +35,22 @@ def test_restore_advises_emptying_other_machines_only_under_the_same_name(tmp_pa
     assert "empty" in advice("backup", "unnamed")
     assert "empty" in advice("backup", "named", "--cluster", "shop")
     assert "empty" not in advice("backup", "drill", "--cluster", "drill")
+
+
+@pytest.mark.slow
+def test_restore_and_recover_say_that_later_revocations_are_lost(tmp_path, capsys):
+    def output(*command, data):
+        assert main([*map(str, command), "--data", str(tmp_path / data)]) == 0
+        return capsys.readouterr().out
+
+    with InventoryStore(tmp_path / "stock.db") as store:
+        store.put_item("MUG")
+    from_store = output("restore", tmp_path / "stock.db", "--cluster", "shop", data="first")
+    assert "Credentials" not in from_store
+
+    backup = tmp_path / "backup"
+    output("backup", backup, data="first")
+    warning = "Credentials that were revoked after the backup work again"
+    assert warning in output("restore", backup, data="second")
+    assert warning in json.loads(output("restore", backup, "--json", data="third"))["caution"]
+    assert "work again" in output("recover", "--force", "shop", data="first")
