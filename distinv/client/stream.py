@@ -34,6 +34,7 @@ from distinv.errors import (
     Overloaded,
     PermissionDenied,
     StoreDamaged,
+    Unavailable,
     VersionMismatch,
 )
 from distinv.inventory.protocol.commands import session_key
@@ -48,6 +49,7 @@ _FINAL_REJECTIONS: dict[str, type[DistinvError]] = {
     "version_mismatch": VersionMismatch,
     "permission_denied": PermissionDenied,
     "store_damaged": StoreDamaged,
+    "duplicate_cluster": Unavailable,
 }
 """Rejection reasons that a retry cannot fix, with their exception classes."""
 

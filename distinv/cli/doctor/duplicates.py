@@ -15,6 +15,9 @@ def check_duplicate_clusters(
     cluster: str, cluster_id: int, seen: Observations, replies: Sequence[StatusReply]
 ) -> list[Finding]:
     """Report other clusters with the same name. Such clusters never merge."""
+    closed = [reply for reply in replies if reply.is_newly_restored and reply.namesakes]
+    if closed:
+        return [bad(line) for line in describe_other_clusters(closed)]
     others: dict[str, list[str]] = {}
     for server in seen.servers:
         # The id is 0 until a server has joined a cluster.

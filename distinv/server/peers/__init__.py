@@ -7,7 +7,8 @@ that clients and `distinv status` see. The votes are not decided here, but in `d
 The other modules each deal with one situation, so read only the one that you need:
 
 - Another cluster has our name, and is a *namesake*. An unused cluster then *dissolves*, and its
-  servers join the other (`dissolving`). If both have data, `namesakes` only reports that.
+  servers join the other (`dissolving`). If both have data, `namesakes` only reports that. A
+  restored cluster waits until its namesakes have stopped (`../clients/restore_gate.py`).
 - Another process has our id, because a data directory was copied (`duplicate_identity`, and
   `identity_check` at startup).
 - This server must start over under a new id (`lost_journal`). Its *affiliation* is the cluster and

@@ -47,6 +47,7 @@ class Announcer:
         self._node = context.node
         self._endpoint = context.endpoint
         self._client_handler = client_handler
+        self._restore_gate = client_handler.restore_gate
         self._settings = context.settings
         self._dissolving = dissolving
         self._targets = context.targets
@@ -82,6 +83,9 @@ class Announcer:
 
     def on_deadline(self, now: int) -> None:
         """Send the periodic beacon if it is due, and do the upkeep that shares its timer."""
+        self._restore_gate.on_deadline(now)
+        for incoming in self._restore_gate.take_due_discovers():
+            self._send_beacon_to(incoming, now)
         if now < self.announce_at:
             return
         if not self._node.identified:
@@ -120,8 +124,15 @@ class Announcer:
         if cluster_name != self._settings.cluster_name:
             return
         self._dissolving.on_discover(incoming, now)
-        if self._node.identified:
-            self._endpoint.send_to(incoming.address, encode(self._beacon(now)), now, incoming.seal)
+        if not self._node.identified or incoming.peer == self._node.self_id:
+            return  # The restore gate's broadcast also reaches its sender.
+        if self._restore_gate.is_closed:
+            self._restore_gate.delay_discover(incoming)
+        else:
+            self._send_beacon_to(incoming, now)
+
+    def _send_beacon_to(self, incoming: Incoming, now: int) -> None:
+        self._endpoint.send_to(incoming.address, encode(self._beacon(now)), now, incoming.seal)
 
     def _beacon(self, now: int, forked: int = 0) -> Beacon:
         """Describe this server. `forked` names any peer whose history conflicts with ours."""
@@ -176,6 +187,7 @@ class Announcer:
             return False
         if own_id and beacon.cluster_id:  # Both servers belong to a cluster.
             if beacon.cluster_id != own_id:
+                self._restore_gate.on_foreign_beacon(incoming, beacon, now)
                 self.namesakes.on_beacon(incoming, beacon, now)
                 self._alarm(incoming, beacon, now)
                 return False
@@ -199,8 +211,7 @@ class Announcer:
         if peer_lacks_cluster or (peer_lacks_leader and node.serving):
             if is_initialized:
                 # This reply ends the peer's search, so it needs no rate limit.
-                body = encode(self._beacon(now))
-                self._endpoint.send_to(incoming.address, body, now, incoming.seal)
+                self._send_beacon_to(incoming, now)
             else:
                 self._introduce(incoming.address, incoming, now)
         elif peer_lacks_leader and node.leader is not None:
@@ -222,7 +233,12 @@ class Announcer:
             self._endpoint.send_to(incoming.address, body, now, incoming.seal)
 
     def _seen_namesakes(self) -> tuple[ServerInfo, ...]:
-        """Return the serving namesakes, including those that use a copy of the shared log."""
+        """Return the serving namesakes, including those that use a copy of the shared log.
+
+        A newly restored cluster instead reports every server that keeps it closed.
+        """
+        if servers_to_stop := self._restore_gate.servers_to_stop():
+            return servers_to_stop[:_NAMESAKES_MAX]
         copies = [replace(each, index=0) for each in self.histories.forks() if each.role == "relay"]
         copies.sort(key=lambda server: server.node)
         return (*self.namesakes.serving(), *copies)[:_NAMESAKES_MAX]

@@ -58,6 +58,7 @@ def engine_tables(engine: Engine, limits: Limits) -> dict[str, Table]:
     server_list = engine._announcer.server_list
     from_leader = server_list._leader_list.servers if server_list._leader_list else ()
     node, client_handler = engine.consensus, engine.client_handler
+    restore_gate = engine.client_handler.restore_gate
     tables = {
         "clients": Table(len(client_handler.clients), limits.peers_max),
         "waiting": Table(len(client_handler._waiting), commands),
@@ -82,6 +83,8 @@ def engine_tables(engine: Engine, limits: Limits) -> dict[str, Table]:
         "sessions": Table(engine.machine.session_count, limits.sessions_max),
         "admin requests": Table(len(engine._admin._waiting), limits.servers_max),
         "takers": Table(engine.maintenance.sender.receivers, limits.snapshot_receivers),
+        "servers to stop": Table(len(restore_gate.others), limits.servers_max),
+        "delayed searches": Table(len(restore_gate.delayed), limits.peers_max),
         "namesakes": Table(len(engine.peers.announcer.namesakes.candidates), limits.servers_max),
         "other clusters": Table(len(engine.peers.dissolving._others), limits.servers_max),
     }

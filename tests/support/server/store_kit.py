@@ -102,6 +102,7 @@ class FakeMachine:
     damage = ""
     damage_rejections = 0
     digest = "ab" * 16
+    is_newly_restored = False
     is_usable = was_routine = has_client_data = can_shrink_wal = is_pass_complete = True
     checkpoint_due = is_abandoned = False
     scrubs = 0
