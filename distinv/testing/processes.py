@@ -35,7 +35,7 @@ from attrs import evolve, frozen
 
 import distinv
 from distinv import sync
-from distinv._util import platforms
+from distinv._util import platforms, under_test
 from distinv._util.eventloop import require_running_clock
 from distinv._util.settings import checked_path
 from distinv._util.wrong_with import refuses
@@ -162,6 +162,7 @@ class ServerProcesses:
         self.transport = transport
         _transport_factory(transport)
         self.cluster = f"{cluster}-{secrets.token_hex(3)}"
+        under_test.test_cluster_names.add(self.cluster)
         if key is not None:
             key = load_key(content_or_path(key))
         # A client without an explicit key would use the key from the environment.

@@ -10,6 +10,7 @@ from pathlib import Path
 from threading import RLock
 from typing import NamedTuple
 
+from distinv._util import under_test
 from distinv._util.descriptors import Descriptor
 from distinv._util.forks import process_key
 from distinv._util.paths import real_path
@@ -69,6 +70,8 @@ class JournalFile:
         if path in ("", ":memory:"):
             raise ConfigError("a till's journal must be a file, so that it survives a restart")
         self.path = real_path(path)
+        self._cluster_name = owner.cluster
+        under_test.check_journal(self.path, owner.cluster)
         self.lock = RLock()
         self._process = process_key()
         self._is_closed = False
@@ -197,6 +200,8 @@ class JournalFile:
         A `synced` commit costs four syncs, and is then in the file itself. The others can be
         missing after a power cut, and from a copy of the file.
         """
+        if under_test.may_have_begun_testing():
+            under_test.check_journal(self.path, self._cluster_name)
         with self.connection() as database:
             database.execute(f"PRAGMA synchronous = {'FULL' if synced else 'NORMAL'}")
             with database:

@@ -30,6 +30,8 @@ _LIMITS = Limits()
 class MemoryNetwork:
     """An in-process network that routes datagrams and broadcasts between its transports."""
 
+    medium = "memory"
+
     def __init__(self) -> None:
         self._transports: dict[Address, MemoryTransport] = {}
         self._listeners: list[Callable[[Datagram], None]] = []

@@ -336,7 +336,8 @@ def test_importing_the_testing_package_loads_no_heavy_modules(module: str) -> No
     )
     loaded = set(json.loads(ran.stdout))
     ours = {name for name in loaded if name.startswith("distinv") and "._util" not in name}
-    assert ours <= {"distinv", "distinv.testing", "distinv.testing.pytest_plugin"}
+    plugin = {"distinv.testing.pytest_plugin", "distinv.testing.pytest_guard"}
+    assert ours <= {"distinv", "distinv.testing", *plugin}
     assert not loaded & {"anyio", "trio", "attrs", "msgspec", "sqlite3"}
 
 

@@ -1,4 +1,4 @@
-"""With `distinv_stand_in`, an application's tests never reach its real server."""
+"""Under pytest, an application's tests never reach its real server."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ import sys
 
 import pytest
 from support.paused_loop import on_paused_loop
+from support.testing.pytest_runs import run_pytest
 
 from distinv.testing import ServerProcesses
 
@@ -144,16 +145,73 @@ def real_items(real):
 
 
 def test_no_client_of_the_application_reaches_the_real_server(tmp_path, real):
-    done = run_tests(tmp_path, real, "distinv_stand_in = true", TESTS)
+    done = run_tests(tmp_path, real, "", TESTS)
     assert "10 passed" in done.stdout, done.stdout + done.stderr
     assert real_items(real) == []
 
 
-def test_nothing_changes_without_the_setting(tmp_path, real):
+def test_tests_reach_the_real_server_if_the_setting_is_off(tmp_path, real):
     tests = "import shop\ndef test(distinv_inventory):\n    shop.inventory.put_item('MUG')\n"
-    done = run_tests(tmp_path, real, "", tests)
+    done = run_tests(tmp_path, real, "distinv_stand_in = false", tests)
     assert "1 passed" in done.stdout, done.stdout + done.stderr
     assert real_items(real) == ["AT-IMPORT", "MUG"]
+
+
+OPT_OUT = """
+import re
+
+import pytest
+
+import shop
+from distinv import ConfigError
+
+
+def test_integration(monkeypatch):
+    variable, value = re.search(r"(\\w+)=(\\S+)$", str(shop.error_at_import)).groups()
+    monkeypatch.setenv(variable, f"other, {value}")
+    shop.inventory.put_item("MUG")
+    shop.partitioned.partitions[0].put_item("JUG")
+
+
+def test_next_test_is_guarded_again(distinv_inventory):
+    shop.inventory.put_item("CUP")
+    with pytest.raises(ConfigError, match="real cluster"):
+        shop.partitioned.put_item("CUP")
+"""
+
+
+def test_one_test_can_opt_out_as_the_error_says(tmp_path, real):
+    done = run_tests(tmp_path, real, "", OPT_OUT)
+    assert "2 passed" in done.stdout, done.stdout + done.stderr
+    assert real_items(real) == ["JUG", "MUG"]
+
+
+UNRELATED = """
+import sys
+
+import pytest
+
+
+@pytest.fixture
+def broken():
+    raise ValueError
+
+
+def test_little_is_imported():
+    assert not {"distinv.errors", "distinv.sync", "anyio", "attrs"} & set(sys.modules)
+
+
+def test_with_broken_fixture(broken):
+    pass
+"""
+
+
+def test_unrelated_project_neither_loads_nor_sees_distinv(tmp_path, monkeypatch):
+    monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
+    (tmp_path / "test_other.py").write_text(UNRELATED)
+    done = run_pytest(tmp_path, "-p", "distinv.testing.pytest_plugin")
+    assert "1 passed, 1 error" in done.stdout, done.stdout + done.stderr
+    assert "pytest_guard" not in done.stdout
 
 
 FIXTURE_ORDER = """
@@ -202,6 +260,6 @@ class TestOwnFixture:
 
 
 def test_fixture_named_before_distinv_inventory_can_call_the_application(tmp_path, real):
-    done = run_tests(tmp_path, real, "distinv_stand_in = true", FIXTURE_ORDER)
+    done = run_tests(tmp_path, real, "", FIXTURE_ORDER)
     assert done.returncode == 0, done.stdout + done.stderr
     assert real_items(real) == []
