@@ -39,6 +39,14 @@ class LocalMachine(StateMachine):
         with self._connection.guard():
             self._connection.check_in_place()
 
+    @property
+    def has_open_transaction(self) -> bool:
+        self._connection.check_usable()
+        return self._database.in_transaction
+
+    def checkpoint(self) -> bool:
+        return self._connection.checkpoint()
+
     def copy_to(self, path: Path) -> None:
         self._connection.copy_to(path)
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import sqlite3
 import weakref
 from collections.abc import Callable, Iterator
@@ -111,6 +112,30 @@ class StoreConnection:
             busy, frames, copied = checkpoint.fetchone()
             if not busy and frames == copied:
                 file.remove_foreign_wal()
+
+    def checkpoint(self) -> bool:
+        """Copy the commits into the file. Return False if a reader or a transaction delays that.
+
+        A failure leaves the store usable, because the commits are durable in the write-ahead log.
+        Raises StorageError if the store has failed, or if its files are not in their place.
+        """
+        self.check_usable()
+        assert self.file is not None, "a store in memory has no checkpoints"
+        self.file.check_in_place()
+        if self.database.in_transaction:
+            return False
+        try:
+            checkpoint = self.database.execute("PRAGMA wal_checkpoint(PASSIVE)")
+            busy, frames, copied = checkpoint.fetchone()
+        except SQLITE_ERRORS as error:
+            logging.getLogger("distinv").warning(
+                "the latest changes of the store %s are only in its -wal file: %s. Check the "
+                "disk and its free space",
+                self._path,
+                error,
+            )
+            return True  # The next commit leads to another attempt.
+        return bool(not busy and frames == copied)
 
     def close(self) -> None:
         """Close without committing. Calling this again has no effect."""
