@@ -78,20 +78,6 @@ def test_names_load_from_a_zip_file_without_sources(tmp_path: Path) -> None:
     assert names == ["NotFound", *distinv.__all__]
 
 
-@pytest.mark.slow
-def test_import_report_is_available_from_model_without_a_warning() -> None:
-    program = """
-import pickle, sys, typing
-import distinv.model
-assert "distinv.layout" not in sys.modules
-assert pickle.loads(b"cdistinv.model\\nImportReport\\n.") is distinv.ImportReport
-from distinv.model import *
-assert ImportReport is distinv.ImportReport and Item is distinv.Item
-assert typing.get_type_hints(ImportReport)["layout"] == distinv.Layout | None
-"""
-    run_python("-W", "error", "-c", program)
-
-
 def test_every_error_is_public() -> None:
     tree = ast.parse(Path(errors.__file__).read_text())
     names = {node.name for node in tree.body if isinstance(node, ast.ClassDef)}

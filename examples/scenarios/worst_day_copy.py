@@ -18,6 +18,7 @@ from stage import Log, Report, client_of
 from worst_day_shop import Shop, run_distinv, split, wait_for_receipts
 from worst_day_warehouse import LOCATION, Paper, Warehouse
 
+from distinv.testing.ports import ReservedPorts
 from distinv.testing.processes import Place, ServerProcess, ServerProcesses
 
 PAPERS_BEFORE_THE_CUT = 61
@@ -30,7 +31,8 @@ TIMEOUT_S = 300
 async def branch_server(servers: ServerProcesses) -> AsyncIterator[ServerProcess]:
     command = [sys.executable, "-m", "distinv", "serve", *servers.client_arguments]
     command += ["--never-vote", "--json", "--until-stdin-closes"]
-    place = Place(bind="127.0.0.1:0")
+    ports = ReservedPorts()
+    place = Place(bind=f"127.0.0.1:{ports.take()}")
     branch = ServerProcess(
         "branch", servers.directory, command, dict(os.environ), place, steered=True
     )
@@ -39,6 +41,7 @@ async def branch_server(servers: ServerProcesses) -> AsyncIterator[ServerProcess
         yield branch
     finally:
         branch.end()
+        ports.release()
 
 
 class DayWithCopy:
