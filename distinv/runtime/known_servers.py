@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 import tempfile
+from contextlib import suppress
 from hashlib import sha256
 from pathlib import Path
 
@@ -17,7 +18,6 @@ from distinv._util.paths import real_path, state_folder
 from distinv.errors import StorageError
 from distinv.runtime.data_dir.affiliation_file import read_affiliation
 from distinv.runtime.data_dir.small_files import read_checked_json, save_checked_json
-from distinv.storage.failures import disk_failure
 
 
 class _Record(msgspec.Struct, frozen=True):
@@ -33,7 +33,7 @@ def _folder() -> Path:
 
 
 def record_server(cluster_name: str, data_dir: Path) -> None:
-    """Record that a directory has the data of a cluster. Raises StorageError."""
+    """Record that a directory has the data of a cluster, if the state folder is writable."""
     path = Path(real_path(data_dir))
     if _is_temporary(path) and not _is_temporary(_folder()):
         return  # The record of a test would outlast it, and stop its next run.
@@ -42,11 +42,9 @@ def record_server(cluster_name: str, data_dir: Path) -> None:
     file = _folder() / sha256(record.data_dir).hexdigest()[:16]
     if read_checked_json(file, _Record) == record:
         return
-    try:
+    with suppress(OSError, StorageError):  # A service may have no home directory.
         file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-    except OSError as error:
-        raise disk_failure(file.parent, error) from error
-    save_checked_json(file, record)
+        save_checked_json(file, record)
 
 
 def _is_temporary(path: Path) -> bool:

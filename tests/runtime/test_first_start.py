@@ -15,6 +15,8 @@ from distinv._util.paths import state_folder
 from distinv.client.admin.initializing import initialize
 from distinv.credentials import make_claims
 from distinv.runtime import known_servers, startup
+from distinv.runtime.maintenance.backup import back_up
+from distinv.runtime.maintenance.restore import restore
 from distinv.testing import MemoryCluster
 from distinv.testing.processes import ServerProcesses
 from distinv.wire.keyring import make_credential
@@ -140,6 +142,16 @@ async def test_empty_server_joins_the_running_shop(shop):
 async def test_deleting_the_data_directory_resets_the_shop(shop, tmp_path, number):
     shutil.rmtree(tmp_path / "node-1")
     assert await skus_at(shop, number) == []
+
+
+@pytest.mark.slow
+async def test_restored_shop_is_known_before_its_first_start(shop, tmp_path):
+    back_up(tmp_path / "node-1", tmp_path / "shop.backup")
+    shutil.rmtree(tmp_path / "node-1")
+    restore(tmp_path / "shop.backup", tmp_path / "node-2")
+    with pytest.raises(ConfigError, match="node-2"):
+        await shop.server(1).open()
+    assert await skus_at(shop, 2) == ["MUG"]
 
 
 @pytest.mark.slow

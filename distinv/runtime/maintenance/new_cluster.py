@@ -26,6 +26,7 @@ from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.contents import read_state
 from distinv.inventory.database.file import sync_directory, sync_file
 from distinv.inventory.database.read_only import side_file
+from distinv.runtime.data_dir.affiliation_file import save_affiliation
 from distinv.runtime.maintenance.copies import (
     copy_at_rest,
     copy_in_use,
@@ -40,6 +41,7 @@ from distinv.runtime.maintenance.stores import (
     summarize,
 )
 from distinv.runtime.snapshots import STORE_FILE
+from distinv.server.peers.affiliation import Affiliation
 from distinv.storage.api import BaseRecord, IdentityRecord, PromiseRecord, Record, StorageContext
 from distinv.storage.journal import journal_storage
 from distinv.wire.versions import Since
@@ -97,6 +99,7 @@ def create_data_dir(
     with closing(journal_storage(StorageContext(data_dir))) as storage:
         storage.recover()
         storage.commit(first_records(node, voters, info.position, info.time_us))
+    save_affiliation(data_dir, Affiliation(voters.cluster_id, (node,)))
     sync_directory(data_dir)
     return info
 
