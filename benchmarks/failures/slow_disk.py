@@ -43,6 +43,7 @@ TOTALS = {
 LAUNCHER = """
 import runpy, sys
 sys.path.insert(0, sys.argv.pop(1))
+sys.argv.remove("--no-backups")  # Releases before 2.0 lack this option.
 runpy.run_module("distinv", run_name="__main__")
 """
 

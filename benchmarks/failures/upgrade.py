@@ -54,6 +54,7 @@ MIGRATION_TIMEOUT_S = 900.0
 _LAUNCHER = """
 import runpy, sys
 sys.path.insert(0, sys.argv[sys.argv.index("--data") + 1] + ".release")
+sys.argv.remove("--no-backups")  # Releases before 2.0 lack this option.
 runpy.run_module("distinv", run_name="__main__")
 """
 """Runs the release that a link beside the data directory points to, or else this code."""

@@ -115,21 +115,25 @@ class BackupFolder:
         existing = next(path for path in (self.path, *self.path.parents) if path.exists())
         return existing.stat().st_dev == data_dir.stat().st_dev
 
-    def check_room(self, store: Path) -> None:
+    def check_room(self, store: Path, *, is_default: bool) -> None:
         """Raise OSError unless a copy of the store fits, and leaves enough room for its server."""
         store_bytes = store.stat().st_size
         with suppress(FileNotFoundError):
             store_bytes += side_file(store, "-wal").stat().st_size
         disk = shutil.disk_usage(self.path)
-        needed_bytes = store_bytes
+        spare_bytes = 0
         # The subvolumes of one disk have different device numbers, but report the same size.
         if self.is_on_disk_of(store.parent) or disk.total == shutil.disk_usage(store.parent).total:
             # The server needs room to grow, and room for a snapshot of its store.
-            needed_bytes += min(disk.total // 10, _SPARE_BYTES_MAX) + store_bytes
+            spare_bytes = min(disk.total // 10, _SPARE_BYTES_MAX) + store_bytes
+        if is_default:  # Nobody has chosen this disk for backups, so they must not fill it.
+            spare_bytes = max(spare_bytes, 2 * store_bytes)
+        needed_bytes = store_bytes + spare_bytes
         if disk.free < needed_bytes:
             reason = (
                 f"the disk is too full ({needed_bytes / 1e6:,.1f} MB needed, "
-                f"{disk.free / 1e6:,.1f} MB free); free some space, or use another disk"
+                f"{disk.free / 1e6:,.1f} MB free); free some space, or choose another disk with "
+                "--backups DIR"
             )
             raise OSError(errno.ENOSPC, reason, str(self.path))
 

@@ -1,4 +1,4 @@
-"""The state of a server's daily backups, as its live page shows it."""
+"""The state of a server's daily backups, for its live page and its status."""
 
 from __future__ import annotations
 
@@ -28,3 +28,11 @@ class BackupStatus(msgspec.Struct, frozen=True):
 
     def is_overdue(self, now: datetime) -> bool:
         return self.overdue_at is not None and now > self.overdue_at
+
+    def alarm(self, now: datetime) -> str:
+        """Return a message if the backup has failed or is overdue, and otherwise ""."""
+        if self.problem:
+            return f"the daily backup has failed: {self.problem}"
+        if self.is_overdue(now):
+            return f"the daily backup to {self.folder} is overdue; see the server's log"
+        return ""

@@ -133,6 +133,7 @@ def tick_of(engine: Engine, inbox: int, counters: dict[str, int]) -> Tick:
         namesakes=engine.peers.announcer.server_list.namesakes(),
         copies=engine.copies.report(),
         expiring_credentials=engine.client_handler.permissions.expiring_credentials(),
+        backup_problem=engine.context.settings.backup_problem(),
     )
 
 

@@ -34,6 +34,7 @@ from distinv.runtime.data_dir.affiliation_file import (
 )
 from distinv.runtime.data_dir.applied_file import AppliedFile, AppliedMark, read_mark
 from distinv.runtime.data_dir.keyring_file import open_keyring
+from distinv.runtime.data_dir.rolled_back_file import check_not_rolled_back
 from distinv.runtime.data_dir.startup_check import hash_at, open_store
 from distinv.runtime.journal_repair import repair_journal
 from distinv.runtime.maintenance.ownership import inherit_owner
@@ -170,6 +171,7 @@ async def open_resources(plan: Plan) -> Resources:
     Raises StorageError or PluginError, or ConfigError if a recovery is in progress.
     """
     check_not_interrupted(plan.data_dir)
+    check_not_rolled_back(plan.data_dir, plan.settings.cluster_name)
     try:
         with blaming("storage"):
             storage = _new_storage(plan)

@@ -263,6 +263,11 @@ def _gauges(tick: Tick) -> Iterator[Metric]:
         ),
         ("store_damaged", "1 if the store is damaged or disputed.", bool(tick.store_problem)),
         ("store_repairs", "Damaged stores replaced since the server started.", tick.repairs),
+        (
+            "backup_failing",
+            "1 if the daily backup has failed or is overdue.",
+            bool(tick.backup_problem),
+        ),
         ("namesake", "1 if another cluster of this name is serving.", bool(tick.namesakes)),
         ("short_levels", "Levels that have a shortfall.", tick.short_levels),
         ("clients", "Connected clients.", tick.clients),

@@ -187,7 +187,7 @@ class ServerProcesses:
             *(() if election == "bully" else ("--election", election)),
             *(() if multicast == "fanout" else ("--multicast", multicast)),
             *("--backend", backend, "--log-level", log_level),
-            *("--json", "--until-stdin-closes"),
+            *("--json", "--until-stdin-closes", "--no-backups"),
             *arguments,
         )
         self._all_places: list[Place] = []

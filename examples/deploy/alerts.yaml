@@ -44,6 +44,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The store of {{ $labels.instance }} is damaged or differs from another server's. Run distinv doctor."
+      - alert: DistinvBackupFailing
+        expr: distinv_backup_failing == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The daily backup of {{ $labels.instance }} has failed or is overdue. Run distinv doctor."
       - alert: DistinvStoreRepaired
         expr: distinv_store_repairs > 0 unless distinv_store_repairs == distinv_store_repairs offset 1h
         labels: {severity: warning}

@@ -28,15 +28,15 @@ x-server: &server
 services:
   server-1:
     <<: *server
-    command: serve --data /data/server-1 --discovery dns:servers --metrics 0.0.0.0:9747
+    command: serve --data /data/server-1 --discovery dns:servers --metrics 0.0.0.0:9747 --no-backups
     volumes: ["data-1:/data"]
   server-2:
     <<: *server
-    command: serve --data /data/server-2 --discovery dns:servers --metrics 0.0.0.0:9747
+    command: serve --data /data/server-2 --discovery dns:servers --metrics 0.0.0.0:9747 --no-backups
     volumes: ["data-2:/data"]
   server-3:
     <<: *server
-    command: serve --data /data/server-3 --discovery dns:servers --metrics 0.0.0.0:9747
+    command: serve --data /data/server-3 --discovery dns:servers --metrics 0.0.0.0:9747 --no-backups
     volumes: ["data-3:/data"]
   web:
     <<: *common

@@ -73,6 +73,7 @@ spec:
             - --discovery=dns:distinv
             - --metrics=0.0.0.0:9747
             - --log-format=json
+            - --no-backups  # The file system is read-only. Use backup/cronjob.yaml.
           env:
             - name: POD_NAME
               valueFrom:

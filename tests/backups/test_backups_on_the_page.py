@@ -143,7 +143,7 @@ async def test_download_does_not_fill_the_disk(shop, monkeypatch):
         ({"is_on_data_disk": True}, None, "same disk as the data"),
         ({"overdue_at": NOW}, "is overdue", "Last backup:"),
         ({"problem": "no disk"}, "has failed", "no disk"),
-        ({"problem": "no disk", "is_disk_missing": True}, "has failed", "backups-disk"),
+        ({"problem": "no disk", "is_disk_missing": True}, "has failed", ".distinv-backups"),
         ({"kept": 3}, None, "never deleted"),
         ({"kept": 3, "has_lost_history": True}, "may be wrong", "never deleted"),
     ],

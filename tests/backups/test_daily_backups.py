@@ -4,89 +4,26 @@ from __future__ import annotations
 
 import errno
 import shutil
-from contextlib import asynccontextmanager
 from datetime import UTC, datetime, timedelta
 
-import anyio
-import attrs
 import pytest
-from support.file_cluster import FileCluster, running
+from support.backup_shop import DAY, Shop
+from support.file_cluster import running
 from support.polling import eventually
 
 from distinv.backups import folder, job, schedule
-from distinv.backups.schedule import DailyBackups
-from distinv.config import MILLISECOND
+from distinv.backups.disk import MARKER
 from distinv.runtime.maintenance import backup
 from distinv.runtime.maintenance.ledger_archive import archive_cluster
 from distinv.runtime.maintenance.restore import restore
 from distinv.runtime.maintenance.stores import summarize
-from distinv.testing.cluster import quick
 
 pytestmark = [pytest.mark.anyio, pytest.mark.slow]
-
-DAY = timedelta(days=1)
 
 
 @pytest.fixture
 def anyio_backend():
     return "asyncio"
-
-
-class Shop:
-    """One server at a time, whose data and backups outlast it."""
-
-    def __init__(self, directory):
-        self.data = directory / "node-1"
-        self.folder = directory / "stick" / "backups"
-        self.folder.parent.mkdir()
-        self.now = datetime(2027, 1, 4, 12, tzinfo=UTC)
-        self.jobs = 0
-        self._directory = directory
-
-    def cluster(self, expect):
-        config = quick()
-        limits = attrs.evolve(config.limits, keys_kept_us=1)  # Any history can be archived.
-        timing = attrs.evolve(config.timing, store_flush_us=5 * MILLISECOND)
-        config = attrs.evolve(config, timing=timing, limits=limits)
-        return FileCluster(self._directory, expect, config=config)
-
-    def schedule(self, server, data):
-        return DailyBackups(server, data, self.folder, clock=lambda: self.now, run_job=self._run)
-
-    async def _run(self, request):
-        self.jobs += 1
-        return await anyio.to_thread.run_sync(job.run, request)
-
-    @asynccontextmanager
-    async def open(self):
-        cluster = self.cluster(expect=1)
-        async with running(cluster.server(1)) as (server,), cluster.client() as self.client:
-            self.backups = self.schedule(server, self.data)
-            await self.backups.check()
-            yield
-
-    async def stock_up(self):
-        await self.client.put_item("MUG")
-        await self.client.receive({"MUG": 1_000})
-        await self.wait(timedelta(minutes=1))
-
-    async def wait(self, time):
-        """Move the clock, and check twice, because a first backup waits for a quiet moment."""
-        self.now += time
-        await self.backups.check()
-        await self.backups.check()
-
-    async def trade(self, days, sales=1):
-        for _ in range(days):
-            for _ in range(sales):
-                await self.client.ship({"MUG": 1})
-            await self.wait(DAY)
-
-    def files(self):
-        return sorted(self.folder.glob("*.backup"))
-
-    def contents(self):
-        return {path.read_bytes() for path in self.files()}
 
 
 @pytest.fixture
@@ -194,20 +131,19 @@ async def test_shop_whose_items_are_deleted_displaces_no_backup(shop):
     assert shop.files() == originals
 
 
-async def put_back_older_copy(shop, tmp_path):
-    """Trade for five days, and then put back the data of the first. Return the good backups."""
+async def start_older_copy_elsewhere(shop, tmp_path):
+    """Trade for five days, and then go on with a copy of the first. Return the good backups."""
     async with shop.open():
         await shop.stock_up()
-    shutil.copytree(shop.data, tmp_path / "older")
+    shutil.copytree(shop.data, tmp_path / "node-2")
     async with shop.open():
         await shop.trade(days=5)
-    shutil.rmtree(shop.data)
-    shutil.copytree(tmp_path / "older", shop.data)
+    shop.data = tmp_path / "node-2"
     return shop.contents()
 
 
 async def test_older_copy_of_the_data_that_sells_on_displaces_no_backup(shop, tmp_path, caplog):
-    good = await put_back_older_copy(shop, tmp_path)
+    good = await start_older_copy_elsewhere(shop, tmp_path)
     async with shop.open():
         assert "its seq is 2, and not 7" in caplog.text
         assert shop.backups.status.has_lost_history
@@ -221,7 +157,7 @@ async def test_older_copy_of_the_data_that_sells_on_displaces_no_backup(shop, tm
 
 
 async def test_older_copy_is_noticed_after_it_has_overtaken_the_backups(shop, tmp_path, caplog):
-    good = await put_back_older_copy(shop, tmp_path)
+    good = await start_older_copy_elsewhere(shop, tmp_path)
     shop.folder.parent.rename(tmp_path / "unplugged")
     async with shop.open():
         await shop.trade(days=1, sales=10)
@@ -278,14 +214,10 @@ async def test_unmounted_disk_is_not_replaced_by_its_mount_point(shop, monkeypat
     async with shop.open():
         await shop.trade(days=1)
         assert shop.backups.status.is_disk_missing
-        assert shop.backups.status.problem.endswith(f"delete {shop.data / 'backups-disk'}")
+        assert shop.backups.status.problem.endswith(f"create the empty file {shop.folder / MARKER}")
         assert not shop.folder.exists()
-        (shop.data / "backups-disk").unlink()
-        shop.folder.parent.rmdir()
-        await shop.wait(timedelta(minutes=1))
-        assert shop.backups.status.problem
-        assert not shop.backups.status.is_disk_missing, "the page would name the deleted file"
-        shop.folder.parent.mkdir()
+        shop.folder.mkdir()
+        (shop.folder / MARKER).touch()
         await shop.trade(days=1)
     assert (shop.backups.status.problem, shop.backups.status.is_disk_missing) == ("", False)
     assert shop.files()
@@ -316,7 +248,7 @@ async def test_full_destination_loses_no_backup_and_is_tried_again(shop, monkeyp
         with monkeypatch.context() as patch:
             fill_disk(patch)
             await shop.trade(days=4)
-        assert sorted(shop.folder.iterdir()) == before
+        assert shop.entries() == before
         assert "full" in shop.backups.status.problem
         assert shop.backups.status.is_overdue(shop.now)
         await shop.wait(timedelta(minutes=1))
@@ -359,7 +291,7 @@ async def test_kill_during_a_backup_loses_none(
         assert shop.files()[:14] == before
         assert len(shop.files()) == 14 + is_named
         await shop.trade(days=1)
-    await eventually(lambda: sorted(shop.folder.iterdir()) == shop.files())
+    await eventually(lambda: shop.entries() == shop.files())
     assert [summarize(path).seq for path in shop.files()][-1] == 16
     assert len(shop.files()) == 14
 

@@ -1,4 +1,4 @@
-"""`distinv serve --backups` in real processes, and the quick start's "Starting a shop".
+"""The backups of `distinv serve` in real processes, and the quick start's "Starting a shop".
 
 `DISTINV_SCREENSHOTS` names a folder for pictures of the page.
 """
@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import shlex
 import shutil
 import subprocess
@@ -22,6 +23,7 @@ from support.polling import eventually_blocking
 from support.web.browser_shop import IN_BROWSER, launch
 
 from distinv._util.children import start_module
+from distinv._util.paths import state_folder
 from distinv.backups import job
 from distinv.backups.folder import BackupFolder
 from distinv.cli.main import main
@@ -81,7 +83,7 @@ def test_shop_of_the_quick_start_survives_the_loss_of_its_data(tmp_path, monkeyp
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
     start, restore, _demo = shop_commands()
     data = Path(start[start.index("--data") + 1])
-    folder = Path(start[start.index("--backups") + 1])
+    folder = state_folder() / "backups"
     beacon_port = free_port()
     with sync_playwright() as playwright:
         page = launch(playwright).new_page(locale="en-GB")
@@ -135,28 +137,68 @@ def test_shop_of_the_quick_start_survives_the_loss_of_its_data(tmp_path, monkeyp
                 assert digest_of(page, url) == digest
         assert daily.exists()
 
-        with started(start[: start.index("--backups")], beacon_port) as url:
+        with started([*start, "--no-backups"], beacon_port) as url:
             page.goto(url)
             page.get_by_text("This server takes no backups").wait_for()
             look(page, "none")
 
 
 @pytest.mark.parametrize("backend", ["asyncio", "trio"])
-def test_server_backs_up_at_its_start_only_with_the_option(tmp_path, backend):
-    data, folder = tmp_path / "shop", tmp_path / "backups"
+def test_server_backs_up_at_its_start_unless_it_is_told_not_to(tmp_path, backend):
+    data, folder = tmp_path / "shop", state_folder() / "backups"
     beacon_port = free_port()
-    with serve(data, beacon_port, "--expect=1", "--json") as server:
+    with serve(data, beacon_port, "--expect=1", "--json", "--no-backups") as server:
         host, port = json.loads(server.stdout.readline())["address"]
         cluster = "--cluster=shop", f"--servers={host}:{port}", "--timeout=60"
         assert main(["items", "put", "MUG", *cluster]) == 0
         assert main(["receive", "MUG=5", *cluster]) == 0
-    assert list(tmp_path.iterdir()) == [data]
-    with serve(data, beacon_port, f"--backups={folder}", f"--backend={backend}") as server:
+    assert not folder.exists()
+    with serve(data, beacon_port, f"--backend={backend}") as server:
         assert any("backed up to" in line for line in server.stderr)
         server.terminate()
         _, log = server.communicate(timeout=DEADLINE_S)
     assert (server.returncode, "Traceback" in log) == (0, False)
-    assert [summarize(path).seq for path in folder.iterdir()] == [2]
+    assert [summarize(path).seq for path in folder.glob("*.backup")] == [2]
+
+
+@contextmanager
+def serving(data, *options):
+    """Yield a server, and the options with which a command reaches it."""
+    with serve(data, free_port(), "--expect=1", "--json", *options) as server:
+        host, port = json.loads(server.stdout.readline())["address"]
+        yield server, ("--cluster=shop", f"--servers={host}:{port}", "--timeout=60")
+        server.terminate()
+        server.communicate(timeout=DEADLINE_S)
+
+
+def test_health_check_reports_a_failed_backup(tmp_path, capsys):
+    with serving(tmp_path / "shop", f"--backups={tmp_path}/nas/backups") as (server, cluster):
+        assert any("the daily backup has failed" in line for line in server.stderr)
+        assert main(["status", "--check", *cluster]) == 3
+        assert "shop: the daily backup has failed" in capsys.readouterr().err
+        assert main(["items", "put", "MUG", *cluster]) == 0
+
+
+def test_rolled_back_server_stays_closed_until_the_loss_is_accepted(tmp_path):
+    data = tmp_path / "shop"
+    with serving(data) as (_, cluster):
+        assert main(["items", "put", "MUG", *cluster]) == 0
+        assert main(["receive", "MUG=5", *cluster]) == 0
+    shutil.copytree(data, tmp_path / "older")
+    with serving(data) as (_, cluster):
+        assert main(["ship", "MUG=5", *cluster]) == 0
+    shutil.rmtree(data)
+    (tmp_path / "older").rename(data)
+    for options in [], ["--no-backups"]:
+        with serve(data, free_port(), *options) as server:
+            _, log = server.communicate(timeout=DEADLINE_S)
+        assert server.returncode != 0
+        assert "was rolled back to an older copy" in log
+        assert "Traceback" not in log
+    (advice,) = re.findall(r"`distinv (recover .*?)`", log)
+    assert main(shlex.split(advice)) == 0
+    with serving(data) as (_, cluster):
+        assert main(["ship", "MUG=5", *cluster]) == 0
 
 
 def test_job_ends_when_its_server_is_gone(tmp_path, monkeypatch):

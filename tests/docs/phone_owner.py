@@ -55,7 +55,7 @@ def serving(command: str) -> Iterator[subprocess.Popen[str]]:
 @contextmanager
 def shop_with_a_key() -> Iterator[InventoryClient]:
     """Start the README's shop, stock it, and follow the manual to add a key."""
-    (first,) = re.findall(r"`(\S*distinv serve .*--backups.*?)`", (ROOT / "README.md").read_text())
+    (first,) = re.findall(r"`(\S*distinv serve .*--web.*?)`", (ROOT / "README.md").read_text())
     with serving(first), InventoryClient("shop", timeout=DEADLINE_S) as shop:
         shop.put_item("MUG")
         shop.put_item(SKU, name=NAME)

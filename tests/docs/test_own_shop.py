@@ -43,6 +43,6 @@ def test_every_page_starts_the_shop_with_the_same_command() -> None:
     pages = "../README.md", "start/quickstart.md", "use/page.md", "run/deployment.md"
     for page in pages:
         found = re.findall(
-            r"distinv serve [^`\n]*--backups [^`\n]*", (DOCS / page).read_text("utf-8")
+            r"distinv serve [^`\n]*--data shop [^`\n]*", (DOCS / page).read_text("utf-8")
         )
-        assert found[0] == "distinv serve --cluster shop --data shop --web --backups backups", page
+        assert found[0] == "distinv serve --cluster shop --data shop --web", page

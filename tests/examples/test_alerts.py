@@ -29,6 +29,7 @@ CASES = {
     "commits stall": ({"distinv_commit_stall_seconds": "0+60"}, ["CommitsStalled"]),
     "a namesake serves": ({"distinv_namesake": 1}, ["Namesake"]),
     "the shared log is unsafe": ({"distinv_shared_log_unsafe": 1}, ["SharedLogUnsafe"]),
+    "a backup has failed": ({"distinv_backup_failing": 1}, ["BackupFailing"]),
     "a copy has stopped": ({"distinv_copy_age_seconds": "0+60"}, ["CopyBehind"]),
     "a credential expires": ({"distinv_credential_remaining_seconds": 9}, ["CredentialExpires"]),
     "a credential has months left": ({"distinv_credential_remaining_seconds": 10**7}, []),

@@ -44,8 +44,8 @@ def add_to(commands: Commands) -> None:
         "--check",
         action="store_true",
         help="health check: print one line, and exit with 0 only if the cluster can commit and "
-        "read, no store is damaged, its shared log is safe, "
-        "and no other cluster of its name is serving",
+        "read, no store is damaged, its shared log is safe, no daily backup has failed or is "
+        "overdue, and no other cluster of its name is serving",
     )
     parser.add_argument(
         "--digest",
@@ -76,13 +76,19 @@ def run(options: argparse.Namespace) -> int:
 
 
 async def _check(client: InventoryClient, timeout: float | None) -> int:
-    """Check that the cluster can read and commit, with intact stores, a safe log and no namesake.
+    """Check that the cluster can read and commit, and that no server reports a problem.
 
     Return the current seq.
     """
     page = await client.list_items(limit=1, timeout=timeout)
     status = await client.cluster(digest=False, timeout=timeout)
-    if problems := (*status.namesakes, *status.store_problems, *status.log_risks):
+    problems = (
+        *status.namesakes,
+        *status.store_problems,
+        *status.log_risks,
+        *status.backup_problems,
+    )
+    if problems:
         raise Unavailable(f"{'; '.join(problems)}. Run `distinv doctor`.")
     await client.check_commits(timeout=timeout)
     return page.as_of
@@ -123,6 +129,7 @@ def _remarks(found: ClusterStatus) -> list[str]:
         *found.other_limits,
         *found.put_back,
         *found.store_problems,
+        *found.backup_problems,
         *found.low_disk,
         *found.filling_limits,
         *(found.forks or found.namesakes),

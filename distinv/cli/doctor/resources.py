@@ -6,7 +6,13 @@ from collections.abc import Sequence
 
 from distinv._util.times import format_time
 from distinv.cli.doctor.findings import Finding, bad, note, warning
-from distinv.client.status_assembly import describe_use, low_disk, put_back, store_problems
+from distinv.client.status_assembly import (
+    backup_problems,
+    describe_use,
+    low_disk,
+    put_back,
+    store_problems,
+)
 from distinv.model import datetime_of
 from distinv.wire.messages import StatusReply
 from distinv.wire.shared_limits import LimitUse
@@ -28,10 +34,11 @@ _CHECK_DISK = (
 
 
 def check_storage(replies: Sequence[StatusReply]) -> list[Finding]:
-    """Report damaged and repaired files, disks that fill up, and failing snapshots."""
+    """Report damaged and repaired files, disks that fill up, and failing snapshots or backups."""
     found = [bad(f"{problem}. {_DAMAGE_ADVICE}") for problem in store_problems(replies)]
     found += [warning(f"{reply.name} {_REPAIRED}") for reply in replies if reply.repairs]
     found += map(bad, low_disk(replies))
+    found += map(bad, backup_problems(replies))
     for reply in replies:
         if reply.journal_damage_us:
             time = format_time(datetime_of(reply.journal_damage_us))

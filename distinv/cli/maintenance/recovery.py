@@ -30,7 +30,8 @@ if TYPE_CHECKING:
     from distinv.runtime.maintenance.stores import BackupInfo
 
 _WARNING = (
-    "Recover only if a majority of the servers is permanently lost. Cluster {name} will "
+    "Recover only if a majority of the servers is permanently lost, or to accept a rolled-back "
+    "data directory. Cluster {name} will "
     "continue with this server alone, using the data in {data}. This server's log ends at {end} "
     "(term, leader, entry), and its store is at seq {seq}. If several servers survive, choose "
     "the one with the latest log: compare the term first, then the leader, then the entry. "
@@ -144,7 +145,8 @@ def add_to(commands: Commands) -> None:
         "recover",
         "restart from one server after losing the majority",
         "Turn a stopped server into the first server of a new cluster, keeping all its data. "
-        "Commands that never reached this server are lost. Without --force, the command only "
+        "Commands that never reached this server are lost. This also reopens a server whose data "
+        "was rolled back. Without --force, the command only "
         "explains the risk and changes nothing.",
         data="the server's data directory",
         run=_recover,

@@ -19,7 +19,7 @@ OUTGOING_SNAPSHOT = re.compile(rf"snapshot-[1-9]\d{{0,6}}\.sqlite3(\.part)?{_SQL
 """The number counts the snapshots of one process, so a date is not such a number."""
 _DATA_FILE = re.compile(
     rf"(store|incoming)\.sqlite3{_SQLITE_SUFFIX}"
-    r"|store\.sqlite3(\.lock|-install)|incoming\.head|applied|outvoted"
+    r"|store\.sqlite3(\.lock|-install)|incoming\.head|applied|outvoted|rolled-back(\.new)?"
     rf"|{OUTGOING_SNAPSHOT.pattern}"
 )
 """The files that hold or describe the server's copy of the cluster's data."""

@@ -1,0 +1,95 @@
+"""The backups of a server without `--backups`, and the alarm for a failed or overdue backup."""
+
+import shutil
+from datetime import timedelta
+
+import pytest
+from support.backup_shop import DAY, Shop
+from support.file_cluster import running
+from support.polling import eventually
+
+from distinv.backups import folder
+from distinv.backups.folder import BackupFolder
+from distinv.telemetry.metrics import ServerMetrics
+
+pytestmark = [pytest.mark.anyio, pytest.mark.slow]
+
+
+@pytest.fixture
+def anyio_backend():
+    return "asyncio"
+
+
+@pytest.fixture
+def shop(tmp_path):
+    shop = Shop(tmp_path)
+    shop.use_default_folder()
+    return shop
+
+
+async def test_default_backups_are_taken_only_by_the_only_voter(shop):
+    cluster = shop.cluster(expect=1)
+    async with shop.open():
+        await shop.stock_up()
+        assert len(shop.files()) == 1
+        assert shop.backups.status.is_on_data_disk
+    server = cluster.server(1)
+    shop.backups = shop.schedule(server, shop.data)
+    async with (
+        running(server, cluster.server(2), cluster.server(3)),
+        cluster.client() as shop.client,
+    ):
+        await eventually(lambda: all(each.votes for each in server.status().servers))
+        await shop.trade(days=3)
+        assert len(shop.files()) == 1
+        assert (await shop.client.cluster()).backup_problems == ()
+
+
+async def test_unusable_default_folder_is_reported_and_the_shop_sells_on(shop):
+    shop.folder.parent.mkdir(parents=True, exist_ok=True)
+    shop.folder.touch()
+    async with shop.open():
+        await shop.stock_up()
+        await shop.trade(days=1)
+        (problem,) = (await shop.client.cluster()).backup_problems
+        assert problem.startswith("node-1: the daily backup has failed")
+        shop.folder.unlink()
+        await shop.wait(timedelta(minutes=1))
+        assert (await shop.client.cluster()).backup_problems == ()
+
+
+async def test_overdue_backup_is_in_the_status_and_the_metrics(shop):
+    metrics = ServerMetrics()
+    cluster = shop.cluster(expect=1)
+    server = cluster.server(1, plugins=[metrics])
+    shop.backups = shop.schedule(server, shop.data)
+
+    def gauge():
+        return metrics.registry.get_sample_value("distinv_backup_failing")
+
+    async with running(server), cluster.client() as shop.client:
+        await shop.stock_up()
+        await eventually(lambda: gauge() == 0)
+        shop.now += 2 * DAY
+        assert "is overdue" in server.status().backup_problem
+        await eventually(lambda: gauge() == 1)
+
+
+@pytest.mark.parametrize("is_on_data_disk", [True, False])
+def test_default_backup_leaves_twice_the_database_free(tmp_path, monkeypatch, is_on_data_disk):
+    store = tmp_path / "store"
+    store.write_bytes(bytes(1_000))
+    backups = BackupFolder(tmp_path / "backups", "shop", 1, 2)
+    usage = shutil.disk_usage(tmp_path)
+    free_bytes = 2_999
+
+    def disk_usage(path):
+        return usage._replace(total=5_000 if path == backups.path else 6_000, free=free_bytes)
+
+    monkeypatch.setattr(folder.shutil, "disk_usage", disk_usage)
+    monkeypatch.setattr(BackupFolder, "is_on_disk_of", lambda *_: is_on_data_disk)
+    backups.check_room(store, is_default=False)
+    with pytest.raises(OSError, match="too full"):
+        backups.check_room(store, is_default=True)
+    free_bytes = 3_000
+    backups.check_room(store, is_default=True)
