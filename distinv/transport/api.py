@@ -41,7 +41,7 @@ class Transport(Protocol):
 
     @property
     def payload_bytes(self) -> int:
-        """The maximum size of a datagram to send."""
+        """The maximum size of a datagram to send, from 576 to 65,535."""
         ...
 
     def send(self, datagrams: Iterable[tuple[Address, bytes]]) -> None:
@@ -65,7 +65,9 @@ class Transport(Protocol):
         """
         ...
 
-    async def aclose(self) -> None: ...
+    async def aclose(self) -> None:
+        """Close the transport, and wake a waiting `receive`. A second call has no effect."""
+        ...
 
 
 class GroupListener(Protocol):

@@ -101,11 +101,16 @@ class Endpoint:
         self._timing = timing
         self._limits = limits
         self._room_bytes = payload_bytes - HEADER_BYTES - seal.overhead_bytes
-        if (
-            not PAYLOAD_BYTES_MIN <= payload_bytes <= DATAGRAM_BYTES_MAX
-            or self._room_bytes < ACK_BYTES_MAX
-        ):
-            raise ConfigError(f"invalid datagram size: {payload_bytes} bytes")
+        if not PAYLOAD_BYTES_MIN <= payload_bytes <= DATAGRAM_BYTES_MAX:
+            raise ConfigError(
+                f"invalid datagram size: the transport's payload_bytes is {payload_bytes}, but "
+                f"must be from {PAYLOAD_BYTES_MIN} to {DATAGRAM_BYTES_MAX}"
+            )
+        if self._room_bytes < ACK_BYTES_MAX:
+            raise ConfigError(
+                f"invalid datagram size: {payload_bytes} bytes leave too little room beside the "
+                f"seal's {seal.overhead_bytes}; increase the transport's payload_bytes"
+            )
         self._payload_bytes = payload_bytes
         self._small_room_bytes = self._room_bytes
         if payload_bytes <= NETWORK_PAYLOAD_BYTES_MAX:

@@ -107,6 +107,12 @@ class Tiny(Wrapper):
         return 100
 
 
+class Huge(Wrapper):
+    @property
+    def payload_bytes(self) -> int:
+        return 65_536
+
+
 class WrongSender(Wrapper):
     """Reports the same sender for every datagram."""
 
@@ -358,7 +364,8 @@ BROKEN_PLUGINS: list[tuple[str, TransportFactory, dict[str, object]]] = [
         factory_for(WrongSender),
         {"share": 0.0},
     ),
-    ("test_a_datagram_arrives_intact_and_from_its_sender", factory_for(Tiny), {"share": 0.0}),
+    ("test_payload_bytes_is_in_range", factory_for(Tiny), {"server": False}),
+    ("test_payload_bytes_is_in_range", factory_for(Huge), {"server": True}),
     ("test_datagrams_come_from_the_bound_host", factory_for(UnboundSource), {}),
     ("test_a_sender_on_all_interfaces_has_a_real_source_address", factory_for(ClaimedSource), {}),
     ("test_a_client_receives_replies_at_its_source_address", factory_for(WrongSender), {}),

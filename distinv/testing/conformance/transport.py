@@ -25,12 +25,12 @@ from distinv.transport.api import (
     reliability_of,
 )
 from distinv.transport.hosting import open_transport
+from distinv.wire.endpoint import PAYLOAD_BYTES_MIN
+from distinv.wire.frame import DATAGRAM_BYTES_MAX
 
 ANY_PORT = Network(port=0)
 BATCH = Limits().turn_datagrams
 GROUP: Address = ("239.255.1.2", 4745)
-PAYLOAD_BYTES_MIN = 576
-"""Smallest payload size that the link layer is tested with."""
 BAD_ADDRESSES: Sequence[Address] = (
     ("not an..address", 1),  # DNS cannot encode an empty label, so no query is sent.
     ("127.0.0.1", 0),
@@ -111,14 +111,21 @@ class TransportSuite(LoopSuite):
 
     # --- datagrams ----------------------------------------------------------------------------
 
+    @pytest.mark.parametrize("server", [True, False])
+    async def test_payload_bytes_is_in_range(self, server: bool) -> None:
+        """`payload_bytes` is a size with which a server or a client can start."""
+        async with self._open(1, server=server) as (transport,):
+            size = transport.payload_bytes
+        assert isinstance(size, int), f"payload_bytes must be an int, not {size!r}"
+        assert PAYLOAD_BYTES_MIN <= size <= DATAGRAM_BYTES_MAX, (
+            f"payload_bytes is {size}, but must be from {PAYLOAD_BYTES_MIN} to {DATAGRAM_BYTES_MAX}"
+        )
+
     @pytest.mark.parametrize("share", [0.0, 0.04, 0.5, 1.0])
     async def test_a_datagram_arrives_intact_and_from_its_sender(self, share: float) -> None:
         """Datagrams of up to `payload_bytes` arrive intact, with the address to reply to."""
         async with self._open(2) as (one, two):
             size = max(1, int(one.payload_bytes * share))
-            assert one.payload_bytes >= PAYLOAD_BYTES_MIN, (
-                f"payload_bytes is {one.payload_bytes}, but must be at least {PAYLOAD_BYTES_MIN}"
-            )
             data = bytes(number % 256 for number in range(size))
             source = await _send_to(two.address, one, two, data)
             assert source == one.address, (
