@@ -44,7 +44,7 @@ def test_transit_moves_goods_once_if_both_ends_count_before_the_paperwork(office
     count(clerk, {"MUG": 11}, "hamburg")
     for _ in range(2):
         guide("dispatch")(depot, "truck", {"MUG": 12}, "main", "hamburg", hours_ago(5))
-        guide("arrive")(clerk, "truck", {"MUG": 11}, "hamburg", hours_ago(1))
+        guide("arrive")(clerk, "truck", {"MUG": 11}, "hamburg", hours_ago(1), part=1)
         assert stock(office, "MUG") == {"main": 18, "to-hamburg": 1, "hamburg": 11}
     clerk.adjust({"MUG": -1}, location="to-hamburg", reason="damaged", reference="truck")
     entries = clerk.iter_ledger(reference="truck", location="to-hamburg")
@@ -56,7 +56,7 @@ def test_transit_moves_goods_once_if_both_ends_count_before_the_paperwork(office
 @pytest.mark.slow
 def test_truck_leaves_before_its_delivery_note_but_cannot_arrive_twice(office):
     guide("dispatch")(office, "truck", {"MUG": 12}, "main", "hamburg", hours_ago(5))
-    guide("arrive")(office, "truck", {"MUG": 12}, "hamburg", hours_ago(1))
+    guide("arrive")(office, "truck", {"MUG": 12}, "hamburg", hours_ago(1), part=1)
     with pytest.raises(InsufficientStock):
         guide("arrive")(office, "truck", {"MUG": 12}, "hamburg", hours_ago(1), part=2)
     office.receive({"MUG": 30}, occurred_at=hours_ago(9))
@@ -68,7 +68,7 @@ def test_amend_moves_an_order_whose_goods_a_truck_has_taken(office):
     office.receive({"MUG": 10})
     office.reserve({"MUG": 4}, commit=True)
     guide("dispatch")(office, "truck", {"MUG": 8}, "main", "hamburg", None)
-    guide("arrive")(office, "truck", {"MUG": 8}, "hamburg", None)
+    guide("arrive")(office, "truck", {"MUG": 8}, "hamburg", None, part=1)
     assert office.level("MUG").shortfall == 2
     assert office.available("MUG") == 8
 
@@ -88,7 +88,7 @@ def test_counted_over_delivery_is_received_once_and_settles_only_its_order(
     guide("place_order")(office, "PO-2", {"MUG": 7})
     count(clerk, {"MUG": 54}, "hamburg")
     for _ in range(2):
-        guide("deliver")(clerk, "PO-1", {"MUG": 54}, "hamburg", hours_ago(1))
+        guide("deliver")(clerk, "PO-1", {"MUG": 54}, "hamburg", hours_ago(1), part=1)
         assert stock(office, "MUG") == {"hamburg": 54, "on-order": 7}
     path = tmp_path / "report.csv"
     office.export(path, what="report", by_location=True)
@@ -105,7 +105,7 @@ def test_preorder_promises_only_the_free_stock_and_the_stock_on_order(office, si
         preorder(shop, "a", "MUG", 1)
     guide("place_order")(office, "PO-1", {"MUG": 10})
     first = preorder(shop, "a", "MUG", 4)
-    guide("deliver")(office, "PO-1", {"MUG": 6}, "main", hours_ago(1))
+    guide("deliver")(office, "PO-1", {"MUG": 6}, "main", hours_ago(1), part=1)
     shop.fulfill(first)
     count(office, {"MUG": 1})  # One mug is missing.
     assert preorder(shop, "a", "MUG", 4).id == first.id
@@ -285,3 +285,15 @@ def test_safety_stock_is_kept_from_the_counted_stock(office, sign_in):
         marketplace.purchase({"MUG": 9}, keep=2)
     marketplace.purchase({"MUG": 8}, keep=2)
     assert stock(office, "MUG") == {"main": 2}
+
+
+@pytest.mark.parametrize(("recipe", "source"), [("deliver", "on-order"), ("arrive", "to-hamburg")])
+def test_second_equal_pallet_is_not_taken_for_a_retry(office, recipe, source):
+    office.adjust({"MUG": 50}, location=source, reference="PO-1")
+    pallet = office, "PO-1", {"MUG": 25}, "hamburg", None
+    with pytest.raises(TypeError, match="part"):
+        guide(recipe)(*pallet)
+    for part in "pallet-1", "pallet-2", "pallet-2":
+        guide(recipe)(*pallet, part=part)
+    assert office.level("MUG", "hamburg").on_hand == 50
+    assert office.level("MUG", source).on_hand == 0

@@ -44,12 +44,12 @@ def async_orders(store):
 
 def transit(store):
     guide("dispatch")(store, "truck", {"MUG": 4}, "main", "till-7", None)
-    guide("arrive")(store, "truck", {"MUG": 2}, "till-7", None)
+    guide("arrive")(store, "truck", {"MUG": 2}, "till-7", None, part=1)
 
 
 def stock_on_order(store):
     guide("place_order")(store, "PO-1", {"MUG": 5})
-    guide("deliver")(store, "PO-1", {"MUG": 3}, "main", None)
+    guide("deliver")(store, "PO-1", {"MUG": 3}, "main", None, part=1)
     guide("deliver")(store, "PO-1", {"MUG": 4}, "main", None, part=2)
 
 
