@@ -97,7 +97,7 @@ class Till(Lifecycle):
 
         Args:
             number: The receipt's number, which this till has never used for another receipt.
-                Repeating a call has no effect.
+                Repeating a call within an hour, or with the same `occurred_at`, has no effect.
             lines: The goods, in units. They need not be in stock, or even in the catalog.
             occurred_at: The true time of a receipt that is entered later, with a time zone. It
                 decides whether a count already includes the sale.
@@ -106,7 +106,8 @@ class Till(Lifecycle):
             The reference of the sale in the ledger, which `take_back` accepts at any till.
 
         Raises:
-            InvalidRequest: An argument is malformed, or the number is that of another receipt.
+            InvalidRequest: An argument is malformed, or the number is that of a void receipt, or
+                of one with other lines or another time.
             StorageError: The journal cannot be written.
         """
         stamp = self._opened().stamp(occurred_at)

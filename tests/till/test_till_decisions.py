@@ -25,14 +25,15 @@ def sell(till, number, **lines):
     return reference
 
 
-def test_void_after_a_count_changes_no_stock(shop, till, caplog):
+def test_void_after_a_count_changes_no_stock(shop, till):
     sell(till, 1, MUG=20)
     shop.count("MUG", 8)
     till.void(1)
     assert [(each.is_void, each.lines) for each in till.unbooked()] == [(True, {"MUG": 20})]
-    sell(till, 1, MUG=20)
+    with pytest.raises(InvalidRequest, match="is void"):
+        till.sell(1, {"MUG": 20})
+    till.sync()
     assert (till.unbooked(), shop.net()) == ([], 8)
-    assert "stays void" in caplog.text
     with pytest.raises(NotFound):
         till.void(2)
 

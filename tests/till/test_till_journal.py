@@ -8,6 +8,7 @@ import subprocess
 import sys
 from contextlib import closing
 from functools import partial
+from datetime import timedelta
 
 import pytest
 from support.till_shop import HOUR
@@ -60,12 +61,28 @@ def test_equal_call_is_a_retry_and_another_receipt_is_refused(shop, open_till, c
         sale = till.sell(1, {"MUG": 2, "VASE": 1})
         assert till.sell("1", [Line("VASE", 1), Line("MUG", 1), Line("MUG", 1, "main")]) == sale
         assert not caplog.text
-        shop.wait(HOUR + 1)
-        assert till.sell(1, {"MUG": 2, "VASE": 1}) == sale
-        assert "over an hour later" in caplog.text
         with pytest.raises(InvalidRequest, match="never repeat"):
             till.take_back(1, {"MUG": 2, "VASE": 1})
         assert len(till.unbooked()) == 1
+
+
+@pytest.mark.parametrize("method", ["sell", "take_back"])
+@pytest.mark.parametrize("is_booked", [False, True])
+def test_equal_receipt_with_another_time_is_refused(shop, open_till, method, is_booked):
+    shop.stock(MUG=10)
+    with open_till() as till:
+        record = getattr(till, method)
+        reference = record(1, {"MUG": 1})
+        at = till.unbooked()[0].at
+        if is_booked:
+            assert till.sync()
+        shop.wait(HOUR - 60)
+        assert record(1, {"MUG": 1}) == reference
+        shop.wait(120)
+        for other in None, at - timedelta(hours=2):
+            with pytest.raises(InvalidRequest, match="over an hour"):
+                record(1, {"MUG": 1}, occurred_at=other)
+        assert record(1, {"MUG": 1}, occurred_at=at) == reference
 
 
 def test_sell_syncs_although_the_progress_before_it_was_not_synced(shop, open_till):
