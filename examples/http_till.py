@@ -18,7 +18,7 @@ def send_sales(http, sales):
             continue
         response = send(http, sale)
         if response.is_success and sale.is_void:
-            response = void(http, response.json())
+            response = void(http, sale, response.json())
         if response.is_server_error:
             response.raise_for_status()
         if not response.is_success and response.json()["code"] != "already_exists":
@@ -51,7 +51,8 @@ def send(http, sale):
     return http.post("/ship", json=body, headers=headers)
 
 
-def void(http, booked):
-    """Undo a booked sale. A repetition gets `already_exists`."""
+def void(http, sale, booked):
+    """Undo a booked sale. If somebody else has undone it, the response is `already_exists`."""
     seq = booked["items"][0]["seq"] if "items" in booked else booked["seq"]
-    return http.post(f"/reverse/{seq}", json={"reason": "correction", "happened": True})
+    body = {"reason": "correction", "happened": True}
+    return http.post(f"/reverse/{seq}", json=body, headers={"Idempotency-Key": f"{sale.key}/void"})

@@ -12,6 +12,7 @@ from contextlib import asynccontextmanager
 from random import Random
 from time import perf_counter
 from typing import Any
+from uuid import uuid4
 
 import anyio
 
@@ -85,9 +86,10 @@ class Buyer(Connection):
 
     def order(self) -> None:
         body = b'{"lines":{"%b":1}}' % SKUS[(self._first + self.count) % len(SKUS)].encode()
+        key = uuid4().hex.encode()
         self.transport.write(
             b"POST /ship HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n"
-            b"Content-Length: %d\r\n\r\n%b" % (len(body), body)
+            b"Idempotency-Key: %b\r\nContent-Length: %d\r\n\r\n%b" % (key, len(body), body)
         )
 
     def data_received(self, data: bytes) -> None:

@@ -308,7 +308,9 @@ class _PathHandler:
         sent_key: str | None,
     ) -> Response:
         """Run a parsed request under its idempotency key and its conditions."""
-        if sent_key is not None:
+        if sent_key is None:
+            operation.check_repeatable(parts.get("body"))
+        else:
             call.idempotency_key = await key_to_use(
                 call.client, sent_key, is_import=operation.takes_file
             )

@@ -76,7 +76,7 @@ async def cluster(call: ParsedRequest) -> ClusterStatus:
     return await call.client.cluster()
 
 
-@operation("POST", "/cluster/hand-over", status=204)
+@operation("POST", "/cluster/hand-over", status=204, is_repeatable=True)
 async def transfer_leadership(call: ParsedRequest, body: HandOver) -> None:
     """Transfer leadership to another voter, by default the most up-to-date one."""
     await _check_credential(call)
@@ -84,26 +84,26 @@ async def transfer_leadership(call: ParsedRequest, body: HandOver) -> None:
     await call.client.transfer_leadership(server)
 
 
-@operation("POST", "/cluster/switch", status=204)
+@operation("POST", "/cluster/switch", status=204, is_repeatable=True)
 async def switch(call: ParsedRequest, body: Switch) -> None:
     """Change the election, the multicast or both on every server."""
     await _check_credential(call)
     await call.client.switch(election=body.election, multicast=body.multicast)
 
 
-@operation("POST", "/cluster/promote", status=204)
+@operation("POST", "/cluster/promote", status=204, is_repeatable=True)
 async def promote_server(call: ParsedRequest, body: Promotion) -> None:
     """Make a server a voter."""
     await call.client.promote_server(await _server(call, body.server))
 
 
-@operation("POST", "/cluster/remove", status=204)
+@operation("POST", "/cluster/remove", status=204, is_repeatable=True)
 async def remove_server(call: ParsedRequest, body: Removal) -> None:
     """Remove a server from the voters."""
     await call.client.remove_server(await _server(call, body.server), confirmed=body.confirmed)
 
 
-@operation("POST", "/cluster/leave", status=204)
+@operation("POST", "/cluster/leave", status=204, is_repeatable=True)
 async def dismiss_server(call: ParsedRequest, body: Removal) -> None:
     """Remove a server from the voters, and stop it."""
     await call.client.decommission_server(

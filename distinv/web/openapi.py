@@ -135,12 +135,20 @@ def _parameters(operation: Operation, schemas: Schemas) -> list[dict[str, Any]]:
     # Admin requests are idempotent, so they need no key.
     is_admin = operation.path.startswith(("/cluster/", "/revocations/"))
     if operation.takes_key and not is_admin:
-        parameters.append(_KEY)
+        parameters.append(_key_parameter(operation))
     if operation.compares or _is_conditional_read(operation):
         parameters += _CONDITIONS
     if operation.media == EVENT_STREAM:
         parameters.append(_LAST_EVENT)
     return parameters
+
+
+def _key_parameter(operation: Operation) -> dict[str, Any]:
+    if operation.needs_key:
+        return _KEY | {"required": True}
+    if field := operation.needs_key_with:
+        return _KEY | {"description": f"{_KEY['description']} Required with `{field}`."}
+    return _KEY
 
 
 def _responses(operation: Operation, schemas: Schemas) -> dict[str, Any]:

@@ -49,6 +49,7 @@ RequestCode: TypeAlias = Literal[
     "credential_needed",
     "cross_site",
     "error",
+    "idempotency_key_required",
     "import_cut_short",
     "incomplete_body",
     "invalid_request",

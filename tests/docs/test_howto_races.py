@@ -97,7 +97,7 @@ def test_shipment_moves_once_even_after_keys_expire(
     store.put_location("to-annex", sellable=False)
     for _ in range(2):
         dispatch(store, "ship-1", {"NEW": 2}, "main", "annex", None)
-        arrive(store, "ship-1", {"NEW": 1}, "annex", None)
+        arrive(store, "ship-1", {"NEW": 1}, "annex", None, part=1)
         now_us[0] += MONTH_US
     with pytest.raises(ValueError, match="already booked"):
         dispatch(store, "ship-1", {"NEW": 1}, "main", "annex", None)

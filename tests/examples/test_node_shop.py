@@ -87,7 +87,8 @@ def test_node_shop_survives_killed_workers_and_a_race_for_the_last_unit(url, tmp
     with client_of(url) as web, ThreadPoolExecutor(8) as customers:
         for sku, units in {"MUG": 3, "VASE": 1}.items():
             web.put(f"/items/{sku}").raise_for_status()
-            web.post("/receive", json={"lines": {sku: units}}).raise_for_status()
+            key = {"Idempotency-Key": sku}
+            web.post("/receive", json={"lines": {sku: units}}, headers=key).raise_for_status()
 
         for number, units in ("retried", 2), ("abandoned", 1):
             with running_shop(url, tmp_path) as shop, pytest.raises(httpx.TransportError):

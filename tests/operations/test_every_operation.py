@@ -349,7 +349,8 @@ def as_json(name, arguments):
 
 
 async def by_execute(http, name, arguments):
-    return await http.post("/execute", json={"ops": [{"op": name, **as_json(name, arguments)}]})
+    body = {"ops": [{"op": name, **as_json(name, arguments)}]}
+    return await http.post("/execute", json=body, headers={"Idempotency-Key": name})
 
 
 async def by_route(http, name, arguments):
@@ -361,6 +362,8 @@ async def by_route(http, name, arguments):
     headers = {"If-Match": f'"{version}"'} if version else {}
     if version == 0:
         headers = {"If-None-Match": "*"}
+    if route.needs_key or route.needs_key_with:
+        headers["Idempotency-Key"] = name
     body = None if route.body is None else sent
     return await http.request(route.method, path, params=query, headers=headers, json=body)
 

@@ -7,8 +7,8 @@ import sqlite3
 import subprocess
 import sys
 from contextlib import closing
-from functools import partial
 from datetime import timedelta
+from functools import partial
 
 import pytest
 from support.till_shop import HOUR

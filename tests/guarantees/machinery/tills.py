@@ -15,6 +15,7 @@ from functools import partial
 from types import SimpleNamespace
 from typing import Any, TypeVar
 from urllib.parse import urlencode
+from uuid import uuid4
 
 import anyio
 import httpx
@@ -178,7 +179,8 @@ class HttpTill:
     async def _command(
         self, path: str, lines: Any, idempotency_key: str = "", timeout: float = 0, **fields: Any
     ) -> Any:
-        return await self._request("POST", path, {"lines": lines, **fields}, idempotency_key)
+        key = idempotency_key or uuid4().hex
+        return await self._request("POST", path, {"lines": lines, **fields}, key)
 
     async def _query(self, path: str, timeout: float = 0, **parameters: Any) -> Any:
         return await self._request("GET", f"{path}?{urlencode(parameters)}")

@@ -3,13 +3,20 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any
 from urllib.parse import unquote
+from uuid import uuid4
 
 import anyio
 from attrs import frozen
+
+_NEEDS_KEY = re.compile(
+    r"/(receive|ship|purchase|adjust|transfer|reverse|execute|backorders|fulfill|release|record)\b"
+    r"|/reservations$"
+)
 
 
 @frozen
@@ -35,9 +42,15 @@ class Caller:
         self._headers = {"host": "localhost:8080", **headers}
 
     async def __call__(
-        self, method: str, path: str, value: Any = None, *, body: bytes = b"", **headers: str
+        self, method: str, path: str, value: Any = None, *, body: bytes = b"", **headers: str | None
     ) -> Response:
-        """Send a request, with `value` as its JSON body, and return the whole response."""
+        """Send a request, with `value` as its JSON body, and return the whole response.
+
+        A command that needs an idempotency key gets a new one, unless `idempotency_key` is None.
+        """
+        if method == "POST" and _NEEDS_KEY.search(path) and not re.search("/(ui|imports)/", path):
+            headers = {"idempotency_key": uuid4().hex, **headers}
+        headers = {name: text for name, text in headers.items() if text is not None}
         if value is not None:
             headers = {"content_type": "application/json", **headers}
             body = json.dumps(value).encode()
