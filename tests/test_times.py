@@ -136,7 +136,7 @@ def test_time_in_the_ledger_selects_exactly_its_entry(capsys: pytest.CaptureFixt
 def test_date_without_hyphens_is_not_taken_for_a_future_seq(
     command: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    assert main([*command.split(), "20251025"]) == 2
+    assert main([*command.split(), "seq:20251025"]) == 2
     assert "Write a date as 2025-10-25" in capsys.readouterr().err
 
 

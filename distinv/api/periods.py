@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping
 from contextlib import suppress
 from datetime import datetime
@@ -15,8 +14,6 @@ from distinv.api.history.reading import commands_after
 from distinv.errors import InvalidRequest, PermissionDenied, VersionMismatch
 from distinv.model import Period, datetime_of
 
-_LIKE_A_DATE = re.compile(r"(?P<year>199\d|20\d\d)((0[1-9]|1[0-2])([0-3]\d)?)?")
-"""Matches a year, or a month or day without hyphens."""
 _NEARBY_COMMANDS = 8
 """Both ends of a period of up to this many commands are looked up with one query."""
 
@@ -90,30 +87,3 @@ def _describe_end(at: datetime | None, seq: int | None) -> str:
     if at is None:
         return f"seq {seq}"
     return f"seq {seq} (booked {format_time(at)})"
-
-
-async def year_warnings(
-    backend: Backend | None, arguments: Mapping[str, object], *, spelling: str, needs_time: bool
-) -> list[str]:
-    """Return a warning for each seq in `at`, `since` or `until` that looks like a year or a date.
-
-    `spelling` is the template of an option, with its name and value. `needs_time` is true if the
-    interface accepts no date alone. Without a backend, the warnings lack the time of the booking.
-    """
-    warnings = []
-    for name in ("at", "since", "until"):
-        seq = arguments.get(name)
-        if not isinstance(seq, int) or not (found := _LIKE_A_DATE.fullmatch(str(seq))):
-            continue
-        booked_at = None
-        if backend is not None and arguments.get("read") != "local":  # The lookup needs a leader.
-            booked_at = (await _booking_times(backend, [seq])).get(seq)
-        year = found["year"]
-        edge = f"{year}-01-01T00:00Z" if name == "since" else f"{year}-12-31T23:59:59.999999Z"
-        if not needs_time:
-            edge = edge.partition("T")[0]
-        warnings.append(
-            f"{spelling.format(name, seq)} was read as {_describe_end(booked_at, seq)}, not as a "
-            f"date. For the year {year}, write {spelling.format(name, edge)}"
-        )
-    return warnings

@@ -19,7 +19,6 @@ from distinv.cli.options import (
     secret_of,
     uses_only_a_list,
 )
-from distinv.cli.times import warn_of_years
 from distinv.errors import NoServer, OutcomeUnknown
 
 if TYPE_CHECKING:
@@ -63,15 +62,11 @@ async def _with_client(
 
     client = make_client(options, secret_of(options))
 
-    async def warn_and_work() -> T:
-        await warn_of_years(options, backend_of(client))
-        return await work(client)
-
     try:
         async with client:
             if is_one_shot:
                 await _require_address(options, client)
-            return await with_cluster_hint(options, warn_and_work)
+            return await with_cluster_hint(options, partial(work, client))
     finally:
         if (driver := backend_of(client).driver) is not None:
             options.left = driver.left
@@ -99,7 +94,6 @@ def with_partitions(
         async with PartitionedClient([make_client(options, key, name) for name in names]) as client:
             if is_one_shot:
                 await _require_address(options, client.partitions[0])
-            await warn_of_years(options, None)  # A seq has another time in each partition.
             return await work(client)
 
     return run_on(options.backend, main)

@@ -3,23 +3,21 @@
 from __future__ import annotations
 
 import argparse
-import sys
+import calendar
+import re
 from datetime import datetime, time
-from typing import TYPE_CHECKING
 
 from distinv._util.times import (
     DAY_END,
     DAY_START,
+    LIKE_A_DATE,
     UnclearTime,
     UnknownZone,
     parse_time,
 )
-from distinv.cli.output import say
-
-if TYPE_CHECKING:
-    from distinv.api.backend import Backend
 
 _EXAMPLE = "2026-01-31T08:00"
+_SEQ_PREFIX = "seq:"
 
 
 def add_moment(parser: argparse.ArgumentParser, option: str, text: str) -> None:
@@ -31,14 +29,6 @@ def add_moment(parser: argparse.ArgumentParser, option: str, text: str) -> None:
         help=f"{text} this seq or booking time; a date such as 2026-01-31 means the end of that "
         "day in local time (default: now)",
     )
-
-
-async def warn_of_years(options: argparse.Namespace, backend: Backend | None) -> None:
-    """Say how an option such as `--since 2025` is understood."""
-    from distinv.api.periods import year_warnings
-
-    for text in await year_warnings(backend, vars(options), spelling="--{} {}", needs_time=False):
-        say(f"warning: {text}", to=sys.stderr)
 
 
 def seq_or_time(text: str) -> int | datetime:
@@ -65,7 +55,26 @@ def exact_time(text: str) -> datetime:
 
 
 def _seq_or_time(text: str, date_means: time) -> int | datetime:
-    return int(text) if text.isdecimal() else _time(text, date_means, "neither a seq nor a time")
+    if found := LIKE_A_DATE.fullmatch(text):
+        day = _day_meant(found, date_means)
+        raise argparse.ArgumentTypeError(
+            f"{text} could be a date or a seq; write {day} for the date, or "
+            f"{_SEQ_PREFIX}{text} for the seq"
+        )
+    number = text.removeprefix(_SEQ_PREFIX)
+    if number.isdecimal():
+        return int(number)
+    return _time(text, date_means, "neither a seq nor a time")
+
+
+def _day_meant(found: re.Match[str], date_means: time) -> str:
+    """Return the first or the last day of the year, month or day that `LIKE_A_DATE` has found."""
+    is_start = date_means == DAY_START
+    year = int(found["year"])
+    month = int(found["month"] or (1 if is_start else 12))
+    _, last_day = calendar.monthrange(year, month)
+    day = int(found["day"] or (1 if is_start else last_day))
+    return f"{year}-{month:02}-{day:02}"
 
 
 def _time(text: str, date_means: time | None, problem: str) -> datetime:

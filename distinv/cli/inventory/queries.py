@@ -14,7 +14,7 @@ from distinv.cli.inventory.handlers import arguments_of, lists, read_pages, rows
 from distinv.cli.inventory.tables import LEVEL_COLUMNS, show, show_page, show_receipt
 from distinv.cli.options import Commands, reads_file, utf8_path, whole
 from distinv.cli.output import say, say_aside, show_lines
-from distinv.cli.times import add_moment, seq_or_time, warn_of_years
+from distinv.cli.times import add_moment, seq_or_time
 from distinv.errors import InvalidRequest
 
 if TYPE_CHECKING:
@@ -205,10 +205,8 @@ async def _named_levels(client: InventoryClient, options: argparse.Namespace) ->
 
 def _ledger(options: argparse.Namespace) -> int:
     if reads_file(options, options.file, "--file FILE"):
-        from distinv.api.blocking import run_now
         from distinv.runtime.maintenance.ledger_archive import read_ledger
 
-        run_now(warn_of_years(options, None))
         arguments = arguments_of(options, "ledger")
         arguments["limit"] = rows_to_read(options)
         page = read_ledger(options.file, **arguments)

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 import pytest
 from support.cli.command_line import stocked
 
+from distinv.cli.main import make_parser
 from distinv.cli.times import seq_or_closing_time, seq_or_time
 
 if TYPE_CHECKING:
@@ -92,13 +93,29 @@ def test_export_states_its_period_and_warnings(shop: CommandLine, tmp_path: Path
 
 
 @pytest.mark.parametrize(
-    ("command", "option", "day"),
-    [("ledger", "--since", "01-01"), ("ledger", "--until", "12-31"), ("levels", "--at", "12-31")],
+    ("command", "number", "day"),
+    [
+        ("ledger --since", "2027", "2027-01-01"),
+        ("ledger --until", "2027", "2027-12-31"),
+        ("levels --at", "202802", "2028-02-29"),
+        ("export a.csv --since", "20270131", "2027-01-31"),
+        ("undo --since", "2027", "2027-01-01"),
+        ("undo --until", "1999", "1999-12-31"),
+        ("archive --to old --before", "2027", "2027-01-01"),
+        ("restore a.backup --data new --until", "2027", "2027-01-01"),
+    ],
 )
-def test_year_is_said_to_be_a_seq(shop: CommandLine, command: str, option: str, day: str) -> None:
-    ran = shop(command, option, "2025")
-    assert f"{option} 2025 was read as seq 2025" in ran.err
-    assert f"write {option} 2025-{day}" in ran.err
+def test_number_that_could_be_a_year_is_refused(command, number, day, capsys) -> None:
+    *words, option = command.split()
+    parse = make_parser().parse_args
+    words += ["--cluster", "shop", option]
+    with pytest.raises(SystemExit, match="2"):
+        parse([*words, number])
+    assert f"write {day} for the date, or seq:{number} for the seq" in capsys.readouterr().err
+    name = option.removeprefix("--")
+    assert getattr(parse([*words, f"seq:{number}"]), name) == int(number)
+    assert getattr(parse([*words, day]), name).date().isoformat() == day
+    assert getattr(parse([*words, "2100"]), name) == 2100
 
 
 def test_report_can_be_dated_by_event(shop: CommandLine, tmp_path: Path) -> None:

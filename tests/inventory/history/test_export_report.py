@@ -7,9 +7,6 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from distinv import InvalidRequest, InventoryStore, Period
-from distinv.api.backend import backend_of
-from distinv.api.blocking import run_now
-from distinv.api.periods import year_warnings
 
 NOW = datetime(2026, 3, 2, 12, tzinfo=UTC)
 
@@ -82,16 +79,6 @@ def test_both_seqs_of_a_period_have_their_times(store, tmp_path, until):
         store.receive({"FLOUR": 1})
     period = store.export(tmp_path / "a.csv", what="report", since=2, until=until).period
     assert (period.since, period.until) == (NOW, NOW)
-
-
-@pytest.mark.slow
-def test_year_warning_has_the_time_of_the_command(store):
-    while store.receive({"FLOUR": 1}).seq < 2000:
-        pass
-    ends = {"since": 417, "until": 2000}
-    (warning,) = run_now(year_warnings(backend_of(store), ends, spelling="{}={}", needs_time=False))
-    assert f"seq 2000 (booked {NOW.astimezone()})" in warning
-    assert warning.endswith("until=2000-12-31")
 
 
 @pytest.mark.parametrize(("dated_by", "rows"), [("booking", 0), ("event", 1)])
