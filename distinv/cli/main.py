@@ -224,13 +224,14 @@ def _make_stdout_lenient() -> None:
 def _report_interrupted(options: argparse.Namespace) -> None:
     """After Ctrl-C, report whether the pending command may have been applied."""
     error: DistinvError | None = getattr(options, "left", None)
+    is_unsent = getattr(options, "is_unsent", False)  # The units were still being looked up.
     # An import sends many commands, so the outcome of the last one says little.
     if hasattr(options, "cut_short"):
         error = OutcomeUnknown(f"Interrupted. {options.cut_short}")
-    elif isinstance(error, OutcomeUnknown):
+    elif isinstance(error, OutcomeUnknown) and not is_unsent:
         text = Message("Interrupted. {cause}", cause=text_of(error))
         error = OutcomeUnknown(text, idempotency_key=error.idempotency_key)
-    elif error is not None:
+    elif error is not None or is_unsent:
         error = Unavailable("Interrupted. The command was not applied.")
         _warn_of_earlier_runs(error, options)
     if error is not None:

@@ -55,6 +55,11 @@ class Client(nullcontext):
 def _no_network(monkeypatch):
     monkeypatch.setattr("distinv.cli.connection.make_client", lambda *_: Client())
 
+    async def no_items(*_):
+        return {}
+
+    monkeypatch.setattr("distinv.cli.inventory.lines._find_items", no_items)
+
 
 def inventory_commands(parser):
     """Yield the parsers that `add_command` has created."""
@@ -72,6 +77,7 @@ def bare_command(method):
 
 COMMANDS = {each.prog.partition(" ")[2]: each for each in inventory_commands(make_parser())}
 SHARED = {action.dest for action in bare_command("digest")._actions}
+SHARED.add("smallest_unit")  # It changes the quantities, as test_amounts.py checks.
 
 
 def words_for(action, number):

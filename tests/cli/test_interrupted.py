@@ -50,17 +50,22 @@ def test_interrupt_after_sending_reports_an_unknown_outcome(
     assert shop("resolve", error["idempotency_key"], "--json").json["levels"][0]["on_hand"] == 9
 
 
+@pytest.mark.parametrize(("step", "options"), [("query", []), ("submit", ["--smallest-unit"])])
 def test_interrupt_before_sending_reports_not_applied(
-    distinv: CommandLine, backend: str, monkeypatch: pytest.MonkeyPatch
+    distinv: CommandLine,
+    backend: str,
+    monkeypatch: pytest.MonkeyPatch,
+    step: str,
+    options: list[str],
 ) -> None:
-    submit = ClientSession.submit
+    begin = getattr(ClientSession, step)
 
-    def submit_and_press(self: ClientSession, *given: object) -> int:
+    def begin_and_press(self: ClientSession, *given: object, **named: object) -> int:
         press_ctrl_c()
-        return submit(self, *given)  # type: ignore[arg-type]
+        return begin(self, *given, **named)
 
-    monkeypatch.setattr(ClientSession, "submit", submit_and_press)
-    ran = distinv("ship", "a=1", "--cluster", "nobody-here", "--backend", backend)
+    monkeypatch.setattr(ClientSession, step, begin_and_press)
+    ran = distinv("ship", "a=1", "--cluster", "nobody-here", "--backend", backend, *options)
     assert (ran.status, ran.out) == (130, "")
     assert ran.err == "distinv: Interrupted. The command was not applied.\n"
 

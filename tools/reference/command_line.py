@@ -22,6 +22,7 @@ COMMON = {
     "client": "--json --timeout --actor",
     "partition": "--partitions",
     "booking": "--reason --reference --note --idempotency-key",
+    "quantity": "--smallest-unit",
     "late-entry": "--occurred-at --late",
 }
 """Sets of options that are described once. A command repeats one only if its help differs."""

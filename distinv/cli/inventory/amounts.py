@@ -61,10 +61,10 @@ def for_output(item: Item | None, quantity: int | None) -> Amount | int | None:
 
 
 def explain_lines(options: argparse.Namespace, lines: Sequence[Line]) -> None:
-    """Say which amounts the arguments SKU=QUANTITY stand for."""
+    """Say which amounts the integers in a rejection of these lines stand for."""
     for line in lines:
         if item := measured_item(options, line.sku):
-            say_aside(f"note: {line.sku}={line.quantity} is {amount_of(item, line.quantity)}")
+            say_aside(f"note: {line.quantity} of {line.sku} is {amount_of(item, line.quantity)}")
 
 
 def print_quantities(

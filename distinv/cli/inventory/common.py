@@ -4,19 +4,11 @@ from __future__ import annotations
 
 import argparse
 import csv
-import re
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING
 
 from distinv.cli.options import Commands, add_client, add_partitions, row_count
 from distinv.cli.times import exact_time
-from distinv.errors import DistinvError, InvalidQuantity, InvalidRequest
-
-if TYPE_CHECKING:
-    from distinv.model import Line
-
-
-_WHOLE = re.compile(r"[+-]?[0-9]{1,99}")
+from distinv.errors import DistinvError
 
 
 def add_command(
@@ -81,7 +73,7 @@ def add_happened(parser: argparse.ArgumentParser) -> None:
 
 
 def add_lines(parser: argparse.ArgumentParser, text: str, *, required: bool = True) -> None:
-    """Add the SKU=QUANTITY arguments, which `parse_line` reads."""
+    """Add the SKU=QUANTITY arguments, which `lines.parse_line` reads."""
     parser.add_argument(
         "lines",
         nargs="+" if required else "*",
@@ -89,6 +81,16 @@ def add_lines(parser: argparse.ArgumentParser, text: str, *, required: bool = Tr
         # Without a default, argparse would list optional lines among the missing arguments.
         default=None if required else [],
         help=text,
+    )
+    add_smallest_unit(parser)
+
+
+def add_smallest_unit(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "--smallest-unit",
+        action="store_true",
+        help="read quantities in the item's smallest unit, so that FLOUR=25 is 25 g; otherwise, "
+        "write FLOUR=25kg or FLOUR=25.0 for an item with decimals",
     )
 
 
@@ -152,22 +154,3 @@ def names(text: str) -> list[str]:
     if not found or not all(found):
         raise argparse.ArgumentTypeError(f"{text!r} is not a list of names, such as berlin,hamburg")
     return found
-
-
-def parse_line(text: str) -> Line:
-    """Parse SKU=QUANTITY or SKU=QUANTITY@LOCATION.
-
-    Raises InvalidRequest, or InvalidQuantity for a non-integer.
-    """
-    from distinv.model import Line
-
-    sku, equals, rest = text.rpartition("=")
-    quantity, at, location = rest.partition("@")
-    if not equals:
-        raise InvalidRequest(f"{text!r} is not SKU=QUANTITY, such as 85123A=6")
-    if not _WHOLE.fullmatch(quantity):
-        scaled = "; for an item with scale 3, write 1.25 as 1250" if "." in quantity else ""
-        raise InvalidQuantity(f"quantity {quantity!r} for {sku} is not a whole number{scaled}")
-    if at and not location:
-        raise InvalidRequest(f"{text!r} has no location after the @, as in 85123A=6@berlin")
-    return Line(sku, int(quantity), location or None)

@@ -7,7 +7,13 @@ from typing import TYPE_CHECKING
 
 from distinv._util.paths import expand_home
 from distinv.cli.files.commands import add_reading, run_import
-from distinv.cli.inventory.common import add_command, add_limit, add_local, add_metadata
+from distinv.cli.inventory.common import (
+    add_command,
+    add_limit,
+    add_local,
+    add_metadata,
+    add_smallest_unit,
+)
 from distinv.cli.inventory.handlers import call, lists, sends
 from distinv.cli.inventory.tables import LEVEL_COLUMNS, show, show_receipt
 from distinv.cli.options import Commands, add_client, count, whole
@@ -44,6 +50,7 @@ def add_to(commands: Commands) -> None:
             metavar="SKU=COUNTED",
             help="an item and its counted quantity, which may be 0",
         )
+        add_smallest_unit(record)
         record.add_argument(
             "--occurred-at",
             metavar="TIME",

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 from distinv.cli.connection import with_client
 from distinv.cli.inventory.amounts import explain_lines, look_up_units
-from distinv.cli.inventory.common import parse_line
+from distinv.cli.inventory.lines import TypedLine, convert_lines, parse_line
 from distinv.cli.inventory.tables import show_page, show_receipt
 from distinv.errors import DistinvError, InsufficientStock, QuantityExceeded
 
@@ -43,22 +43,36 @@ def arguments_of(options: argparse.Namespace, method: str) -> dict[str, Any]:
     from distinv.methods.async_methods import AsyncMethods
 
     given = vars(options) | {"timeout": None}  # The client itself gets the timeout.
-    given["lines"] = [parse_line(text) for text in getattr(options, "lines", ())] or None
+    given["lines"] = None  # `call` converts them, once it is connected.
     parameters = signature(getattr(AsyncMethods, method)).parameters
     return {name: given[name] for name in parameters if given.get(name) is not None}
 
 
+def _as_lines(lines: list[Line]) -> dict[str, Any]:
+    return {"lines": lines} if lines else {}
+
+
 def call(
-    options: argparse.Namespace, method: str, *, typed: Sequence[Line] = (), **more: Any
+    options: argparse.Namespace,
+    method: str,
+    *,
+    typed: Sequence[TypedLine] = (),
+    with_lines: Callable[[list[Line]], dict[str, Any]] = _as_lines,
+    **more: Any,
 ) -> Any:
     """Connect, call a method with the options and `more` arguments, and return its result.
 
-    `typed` has the user's SKU=QUANTITY arguments, if the method does not take them as `lines`.
+    `typed` has the user's SKU=QUANTITY arguments, if they are not in `options.lines`. `with_lines`
+    turns them into arguments of the method.
     """
     arguments = arguments_of(options, method) | more
-    lines = arguments.get("lines", typed)
+    typed = typed or [parse_line(text) for text in getattr(options, "lines", ())]
 
     async def send(client: InventoryClient) -> Any:
+        options.is_unsent = True
+        lines = await convert_lines(options, client, typed) if typed else []
+        arguments.update(with_lines(lines))
+        options.is_unsent = False
         try:
             result = await getattr(client, method)(**arguments)
         except (InsufficientStock, QuantityExceeded):
@@ -67,8 +81,7 @@ def call(
             raise
         # A bare quantity does not name its item.
         subject = arguments.get("sku") if isinstance(result, int) else result
-        await look_up_units(options, client, lines, subject)
-        explain_lines(options, lines)
+        await look_up_units(options, client, subject)
         return result
 
     try:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 import sys
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from distinv.cli.inventory.common import (
     add_command,
@@ -16,7 +16,6 @@ from distinv.cli.inventory.common import (
     add_metadata,
     add_sourcing,
     add_timing,
-    parse_line,
 )
 from distinv.cli.inventory.handlers import call, read_pages, sends
 from distinv.cli.inventory.tables import (
@@ -32,7 +31,7 @@ from distinv.cli.problems import DONE
 from distinv.errors import DistinvError, InsufficientStock, QuantityExceeded, StaleVersion
 
 if TYPE_CHECKING:
-    from distinv.model import Reservation
+    from distinv.model import Line, Reservation
 
 _STILL_WAITING = (
     "The backorder keeps waiting; `distinv watch --kind backorder_ready` reports when its goods "
@@ -169,10 +168,12 @@ def _fulfill(options: argparse.Namespace) -> int:
     from distinv.api import calls
     from distinv.api.json_values import plain
 
+    def shipment(lines: list[Line]) -> dict[str, Any]:
+        operation = calls.fulfill(options.reservation, lines or None, happened=options.happened)
+        return {"ops": [operation]}
+
     # Unlike `fulfill`, `execute` returns a receipt, with the levels and the late movements.
-    lines = [parse_line(text) for text in options.lines] or None
-    shipment = calls.fulfill(options.reservation, lines, happened=options.happened)
-    receipt = call(options, "execute", typed=lines or (), ops=[shipment])
+    receipt = call(options, "execute", with_lines=shipment)
     reservation = evolve(receipt.reservations[-1], replayed=receipt.replayed)
     if options.json:
         details = {"already_counted": receipt.already_counted, "short_levels": receipt.short_levels}

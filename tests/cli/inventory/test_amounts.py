@@ -30,24 +30,22 @@ def on_terminal(shop, monkeypatch):
 
 @pytest.mark.slow
 def test_redirected_output_has_integers_and_the_amounts_are_notes(shop, flour):
-    received = shop("receive", f"{flour}=25")
+    received = shop("receive", f"{flour}=0.025")
     assert received.out.splitlines()[-1].split()[:-1] == [flour, "main", "25", "0", "0", "25"]
-    assert f"{flour}=25 is 0.025 kg" in received.err
     assert "on_hand 0.025 kg" in received.err
     available = shop("available", flour)
     assert available.out == "25\n"
     assert "0.025 kg" in available.err
-    assert "0.026 kg" in shop("ship", f"{flour}=26").err
-    assert "0.005 kg" in shop("reorder-point", f"{flour}=5").err
-    assert shop("receive", f"{flour}=25", "--json").err == ""
+    assert "0.026 kg" in shop("ship", f"{flour}=0.026").err
+    assert shop("receive", f"{flour}=0.025", "--json").err == ""
 
 
 @pytest.mark.slow
 def test_terminal_shows_amounts(shop, flour, on_terminal):
-    before = shop("reorder-point", f"{flour}=50", "--json").json["seq"]
+    before = shop("reorder-point", f"{flour}=0.05", "--json").json["seq"]
     count = shop("count", "open", "--json").json["id"]
     for command in (
-        f"receive {flour}=25 --idempotency-key {flour}",
+        f"receive {flour}=0.025 --idempotency-key {flour}",
         f"resolve {flour}",
         f"level {flour} --local",
         f"levels {flour}",
@@ -58,9 +56,9 @@ def test_terminal_shows_amounts(shop, flour, on_terminal):
         f"ledger --sku {flour}",
         f"watch --after {before} --kind receive --limit 1",
         f"count uncounted {count} --prefix {flour}",
-        f"count record {count} {flour}=25",
+        f"count record {count} {flour}=0.025",
         f"count show {count}",
-        f"reserve {flour}=25 --commit",
+        f"reserve {flour}=0.025 --commit",
         f"reservations --sku {flour}",
     ):
         assert "0.025 kg" in on_terminal(*command.split()), command
@@ -74,8 +72,8 @@ def test_past_amounts_have_the_unit_of_their_time(
     shop, flour, on_terminal, monkeypatch, single_items
 ):
     monkeypatch.setattr("distinv.cli.inventory.units._SINGLE_ITEMS_MAX", single_items)
-    seq = str(shop("receive", f"{flour}=25", "--json").json["seq"])
-    held = str(shop("reserve", f"{flour}=25", "--json").json["id"])
+    seq = str(shop("receive", f"{flour}=0.025", "--json").json["seq"])
+    held = str(shop("reserve", f"{flour}=0.025", "--json").json["id"])
     assert "0.025 kg" in on_terminal("fulfill", held)
     for change in ("put", flour, "--unit", "bag", "--scale", "0"), ("delete", flour):
         assert shop("items", *change).status == 0
@@ -89,6 +87,48 @@ def test_failed_lookup_of_units_does_not_fail_the_booking(shop, flour, monkeypat
         raise Unavailable
 
     monkeypatch.setattr("distinv.api.query_builders.get_item", fail)
-    received = shop("receive", f"{flour}=25")
+    assert shop("receive", f"{flour}=25").status == 3
+    received = shop("receive", f"{flour}=25", "--smallest-unit")
     assert (received.status, received.err) == (0, "")
     assert flour in received.out
+
+
+@pytest.mark.slow
+def test_bare_number_is_refused_for_an_item_with_decimals(shop, flour):
+    shop("receive", f"{flour}=100kg")
+    held = shop("reserve", f"{flour}=30kg", "--json").json["id"]
+    sale = shop("ship", f"{flour}=30kg", "--json").json["seq"]
+    for command in (
+        *("receive", "ship", "adjust", "reserve", "backorder", "reorder-point", "count add 1"),
+        *(f"amend {held}", f"release {held}", f"fulfill {held}", f"reverse {sale}"),
+        *("count record 1", "transfer --from main --to annex"),
+    ):
+        ran = shop(*command.split(), f"{flour}=25")
+        assert ran.status == 2, command
+        assert f"{flour}=25.0 for 25 kg, or pass --smallest-unit for 0.025 kg" in ran.err
+    assert shop("available", flour).out == "40000\n"
+
+
+@pytest.mark.slow
+def test_amount_is_converted_to_the_smallest_unit(shop, flour):
+    def added(amount, *options):
+        before = int(shop("available", flour).out)
+        ran = shop("adjust", f"{flour}={amount}", *options)
+        return ran.err if ran.status else int(shop("available", flour).out) - before
+
+    assert [added(each) for each in ("25kg", "25.0", "1.25 kg@main", "-0.5")] == [
+        25_000,
+        25_000,
+        1_250,
+        -500,
+    ]
+    assert added("25", "--smallest-unit") == 25
+    assert "whole number" in added("25kg", "--smallest-unit")
+    assert "is 'kg', not 'g'" in added("25g")
+    assert "decimal places" in added("0.0001")
+    assert "--keep is in the smallest unit" in shop("ship", f"{flour}=1kg", "--keep", "2").err
+    assert shop("reorder-point", f"{flour}=0").status == 0
+    assert shop("reorder-point", f"{flour}=none").status == 0
+    assert shop("receive", "no-such-flour=1kg").status == 1
+    shop("items", "put", "whole-mug")
+    assert "not a whole number" in shop("receive", "whole-mug=1.000").err

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Any
 import pytest
 from support.cli.command_line import stocked
 
-from distinv.cli.inventory.common import names, parse_line
-from distinv.model import Line
+from distinv.cli.inventory.common import names
+from distinv.cli.inventory.lines import TypedLine, parse_line
 
 if TYPE_CHECKING:
     from support.cli.command_line import CommandLine, Ran
@@ -190,5 +190,5 @@ def test_order_commands_report_invalid_arguments(
 
 
 def test_names_may_contain_the_separators() -> None:
-    assert parse_line("a@b=1@c@d") == Line("a@b", 1, "c@d")
+    assert parse_line("a@b=1@c@d") == TypedLine("a@b", "1", location="c@d")
     assert names('"Berlin, Mitte", hamburg') == ["Berlin, Mitte", "hamburg"]

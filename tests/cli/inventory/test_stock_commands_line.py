@@ -10,11 +10,10 @@ from typing import TYPE_CHECKING, Any, TextIO
 import pytest
 from support.cli.command_line import stocked
 
-from distinv.cli.inventory.common import parse_line
+from distinv.cli.inventory.lines import TypedLine, parse_line
 from distinv.cli.main import main
 from distinv.client.availability import NO_SERVER_ADVICE
 from distinv.errors import InvalidQuantity, InvalidRequest
-from distinv.model import Line
 
 if TYPE_CHECKING:
     from support.cli.command_line import CommandLine
@@ -272,14 +271,18 @@ def test_command_works_with_trio_and_packet_loss(shop: CommandLine) -> None:
 
 @pytest.mark.parametrize(
     ("text", "line"),
-    [("a=1", Line("a", 1)), ("a=b=-2", Line("a=b", -2)), ("a=+3", Line("a", 3))],
+    [
+        ("a=1", TypedLine("a", "1")),
+        ("a=b=-2", TypedLine("a=b", "-2")),
+        ("a=+3", TypedLine("a", "+3")),
+    ],
 )
-def test_parse_line_splits_at_the_last_equals_sign(text: str, line: Line) -> None:
+def test_parse_line_splits_at_the_last_equals_sign(text: str, line: TypedLine) -> None:
     assert parse_line(text) == line
 
 
-@pytest.mark.parametrize("text", ["a=", "a=1.0", "a=1e3", "a=١", "a=1_000", "a= 1"])
-def test_parse_line_requires_a_whole_number(text: str) -> None:
+@pytest.mark.parametrize("text", ["a=", "a=1,5", "a=1.", "a=١", "a=1_000", "a= 1"])
+def test_parse_line_requires_a_number(text: str) -> None:
     with pytest.raises(InvalidQuantity, match="is not a whole number"):
         parse_line(text)
     with pytest.raises(InvalidRequest):
