@@ -70,6 +70,7 @@ async def _with_client(
     finally:
         if (driver := backend_of(client).driver) is not None:
             options.left = driver.left
+            options.was_connected = backend_of(client).cluster_id() != 0
 
 
 def with_partitions(
@@ -85,9 +86,8 @@ def with_partitions(
     names = [f"{options.cluster}-{number}" for number in range(1, options.partitions + 1)]
     if hasattr(options, "reason"):  # Only commands that write have this option; see `add_metadata`.
         options.left = OutcomeUnknown(
-            "The command may have been fully or partly applied. If it has an idempotency key, "
-            "retry it; otherwise run `distinv resolve --all` and check the ledger.",
-            idempotency_key=options.idempotency_key,
+            "The command may have been fully or partly applied.",
+            idempotency_key=getattr(options, "command_key", None),
         )
 
     async def main() -> T:

@@ -1,8 +1,8 @@
 """Entry point of `distinv`: parse the arguments, run one command, report any error in one line.
 
 The exit status is 0 for success, 1 if the inventory rejected the command or a check failed, 2 for a
-usage or configuration error, and 3 if the cluster is unavailable or the outcome is unknown. With
-`--json`, the output ends with one JSON object, even after an error.
+usage or configuration error, 3 if the cluster is unavailable, and 4 if the command may have been
+applied. With `--json`, the output ends with one JSON object, even after an error.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from collections.abc import Sequence
 from io import TextIOWrapper
 from typing import Any, NoReturn
 
+from distinv._util import platforms
 from distinv._util.messages import Message, text_of
 from distinv.cli import completion
 from distinv.cli.cluster import credentials, keys, limits, members, plugins, status, top
@@ -25,7 +26,7 @@ from distinv.cli.help import HelpFormatter, add_in_groups
 from distinv.cli.inventory import catalog, counts, queries, reservations, stock, undo, watch
 from distinv.cli.maintenance import archive, recovery, salvage, verify
 from distinv.cli.output import LogFormatter, PrintFailed, print_json, printing, say
-from distinv.cli.problems import UNAVAILABLE, USAGE_ERROR, describe, exit_status
+from distinv.cli.problems import OUTCOME_UNKNOWN, UNAVAILABLE, USAGE_ERROR, describe, exit_status
 from distinv.cli.serving import init, serve, web
 from distinv.cli.trials import demo, simulate, torture
 from distinv.errors import (
@@ -129,7 +130,7 @@ def make_parser() -> argparse.ArgumentParser:
         description="A distributed inventory for the LAN: nothing sold twice, nothing lost.",
         epilog="Run `distinv COMMAND --help` for the options of a command. Exit status: 0 "
         "success, 1 rejected by the inventory, 2 usage or configuration error, 3 cluster "
-        "unavailable or outcome unknown.",
+        "unavailable, 4 outcome unknown.",
     )
     parser.add_argument("--version", action=_Version, nargs=0, help="show the version and exit")
     commands = parser.add_subparsers(metavar="COMMAND", required=True, help="the command to run")
@@ -163,17 +164,43 @@ def main(arguments: Sequence[str] | None = None) -> int:
         ended = isinstance(error, Unavailable | OutcomeUnknown | PermissionDenied)
         if ended and hasattr(options, "cut_short"):
             error.add_note(options.cut_short)
-        elif ended and not isinstance(error, OutcomeUnknown):
+        elif isinstance(error, OutcomeUnknown):
+            error.add_note(_how_to_repeat(options))
+        elif ended:
             _warn_of_earlier_runs(error, options)
-        return _report(error, options)
+        status = _report(error, options)
+        if status == UNAVAILABLE and _may_have_begun_a_job(options):
+            return OUTCOME_UNKNOWN
+        return status
     except KeyboardInterrupt:
         _report_interrupted(options)
         return 128 + signal.SIGINT
     except OSError as error:
-        return _report_os_error(error)
+        return _unless_sent(_report_os_error(error), options)
     except MemoryError:  # Python would exit with status 1, which `verify` uses for a damaged store.
         say("distinv: out of memory; run the command again with more memory", to=sys.stderr)
-        return UNAVAILABLE
+        return _unless_sent(UNAVAILABLE, options)
+
+
+def _may_have_begun_a_job(options: argparse.Namespace) -> bool:
+    """Return whether a job of many commands, such as an import, has reached the cluster."""
+    return hasattr(options, "cut_short") and getattr(options, "was_connected", False)
+
+
+def _unless_sent(status: int, options: argparse.Namespace) -> int:
+    """Return the exit status for a local failure, such as a full disk for the output."""
+    may_be_applied = getattr(options, "command_key", None) or _may_have_begun_a_job(options)
+    if status != UNAVAILABLE or not may_be_applied:
+        return status
+    say(f"distinv: The command may have been applied. {_how_to_repeat(options)}", to=sys.stderr)
+    return OUTCOME_UNKNOWN
+
+
+def _how_to_repeat(options: argparse.Namespace) -> str:
+    if key := getattr(options, "command_key", None):
+        option = platforms.command_line(["--idempotency-key", key])
+        return f"To repeat it safely, run the same command with `{option}`."
+    return getattr(options, "cut_short", "It is safe to run the same command again.")
 
 
 def _with_help_option(arguments: Sequence[str]) -> Sequence[str]:
@@ -197,7 +224,7 @@ def _report_os_error(error: OSError) -> int:
         raise error  # The error concerns a file, not standard output.
     if not isinstance(error, PrintFailed | BrokenPipeError):
         say(f"distinv: {type(error).__name__}: {error}", to=sys.stderr)
-        return UNAVAILABLE  # The command may have been applied.
+        return UNAVAILABLE
     # Redirect the output, or Python would report the error again when it flushes at exit.
     os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
     if isinstance(error, BrokenPipeError):  # The reading program has exited.
@@ -231,6 +258,7 @@ def _report_interrupted(options: argparse.Namespace) -> None:
     elif isinstance(error, OutcomeUnknown) and not is_unsent:
         text = Message("Interrupted. {cause}", cause=text_of(error))
         error = OutcomeUnknown(text, idempotency_key=error.idempotency_key)
+        error.add_note(_how_to_repeat(options))
     elif error is not None or is_unsent:
         error = Unavailable("Interrupted. The command was not applied.")
         _warn_of_earlier_runs(error, options)

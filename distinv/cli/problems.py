@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-from shlex import quote
 from typing import Any
 
 from distinv._util.messages import (
     FINISH_ADVICE,
     RESOLVE_ADVICE,
     default_text,
-    escaped,
     text_of,
     translate,
 )
@@ -36,6 +34,7 @@ DONE = 0
 REJECTED = 1
 USAGE_ERROR = 2
 UNAVAILABLE = 3
+OUTCOME_UNKNOWN = 4
 
 
 _ADVICE: dict[type[DistinvError], str] = {
@@ -59,7 +58,9 @@ def exit_status(error: DistinvError) -> int:
         return REJECTED
     if isinstance(error, InvalidRequest) and error.seq is not None:
         return REJECTED  # The request was invalid only because of the current state.
-    if isinstance(error, Unavailable | OutcomeUnknown | ServerStopped | LogUnavailable):
+    if isinstance(error, OutcomeUnknown):
+        return OUTCOME_UNKNOWN
+    if isinstance(error, Unavailable | ServerStopped | LogUnavailable):
         return UNAVAILABLE
     return USAGE_ERROR
 
@@ -75,7 +76,7 @@ def _message(error: DistinvError) -> str:
     if isinstance(error, QuantityExceeded):
         text = _with_every_line(error)
     else:
-        text = translate(text_of(error), _own_templates(error))
+        text = translate(text_of(error), _own_templates())
     for note in getattr(error, "__notes__", ()):
         text += f". {note}" if text[-1:].isalnum() else f" {note}"
     # Spaces within a line stay, since they may be part of a SKU or of a key to be typed.
@@ -87,11 +88,15 @@ def _message(error: DistinvError) -> str:
     return text
 
 
-def _own_templates(error: DistinvError) -> dict[str, str]:
+def _own_templates() -> dict[str, str]:
     """Return replacements for the library's templates that name Python methods or arguments."""
     from distinv.inventory.protocol.rejections import Reason  # The command line starts without it.
 
-    templates = {
+    return {
+        # `main` adds how to repeat the command.
+        default_text(OutcomeUnknown): "The command may have been applied.",
+        RESOLVE_ADVICE.template: "",
+        FINISH_ADVICE.template: "repeating the command finishes it",
         default_text(UnknownItem): (
             "The item does not exist. Create it with `distinv items put` first."
         ),
@@ -117,14 +122,6 @@ def _own_templates(error: DistinvError) -> dict[str, str]:
             "`distinv count remove`."
         ),
     }
-    if isinstance(error, OutcomeUnknown) and error.idempotency_key:
-        command = escaped(f"`distinv resolve {quote(error.idempotency_key)}`")
-        templates[default_text(OutcomeUnknown)] = (
-            f"The command may have been applied. Use {command} to find out."
-        )
-        templates[RESOLVE_ADVICE.template] = f"Send it again with the same key, or use {command}."
-        templates[FINISH_ADVICE.template] = f"call {command} to finish it and learn the outcome"
-    return templates
 
 
 def _with_every_line(error: QuantityExceeded) -> str:

@@ -59,6 +59,7 @@ def _no_network(monkeypatch):
         return {}
 
     monkeypatch.setattr("distinv.cli.inventory.lines._find_items", no_items)
+    monkeypatch.setattr("distinv.cli.inventory.handlers.uuid4", lambda: "generated")
 
 
 def inventory_commands(parser):

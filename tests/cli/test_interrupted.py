@@ -11,6 +11,7 @@ from threading import Timer
 import pytest
 from support.cli.command_line import CommandLine, stocked
 
+from distinv import InventoryClient, Unavailable
 from distinv.client.session import ClientSession
 from distinv.client.traffic import Traffic
 from distinv.testing.ports import free_port
@@ -46,7 +47,7 @@ def test_interrupt_after_sending_reports_an_unknown_outcome(
     assert ran.status == 130
     error = ran.json["error"]
     assert error["code"] == "outcome_unknown"
-    assert f"`distinv resolve {error['idempotency_key']}`" in ran.err
+    assert f"`--idempotency-key {error['idempotency_key']}`" in ran.err
     assert shop("resolve", error["idempotency_key"], "--json").json["levels"][0]["on_hand"] == 9
 
 
@@ -104,3 +105,39 @@ def test_import_advises_a_retry_if_no_server_responds(distinv: CommandLine, tmp_
     ran = distinv("import", str(file), "--kind", "receive", *nobody)
     assert ran.status == 3
     assert ran.err.endswith(AGAIN)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("failure", ["reply", "output"])
+def test_unknown_outcome_exits_with_4_and_can_be_repeated_as_advised(
+    shop: CommandLine, monkeypatch: pytest.MonkeyPatch, failure: str
+) -> None:
+    def disk_full(*_: object, **__: object) -> None:
+        raise OSError("disk full")
+
+    sku = f"lost-{failure}"
+    stocked(shop, sku)
+    with monkeypatch.context() as patch:
+        if failure == "reply":
+            patch.setattr(Traffic, "_on_reply", lambda *_: None)
+        else:
+            patch.setattr("distinv.cli.inventory.tables.print_quantities", disk_full)
+        ran = shop("ship", f"{sku}=1", "--timeout", "2")
+    assert ran.status == 4
+    advised = ran.err.split("`")[-2].split()
+    assert shop("ship", f"{sku}=1", *advised, "--json").json["replayed"]
+    assert shop("available", sku).out == "9\n"
+
+
+@pytest.mark.slow
+def test_import_that_loses_the_cluster_exits_with_4(
+    shop: CommandLine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def connect_and_fail(client: InventoryClient, *_: object, **__: object) -> None:
+        await client.list_locations()
+        raise Unavailable
+
+    monkeypatch.setattr(InventoryClient, "undo_import", connect_and_fail)
+    ran = shop("import", "--undo", "delivery")
+    assert ran.status == 4
+    assert "Run the same command again" in ran.err

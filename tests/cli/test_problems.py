@@ -6,14 +6,12 @@ from distinv.cli.problems import describe, exit_status
 from distinv.errors import InvalidLocation, OutcomeUnknown
 
 
-def test_unknown_outcome_message_suggests_distinv_resolve() -> None:
+def test_unknown_outcome_has_its_own_exit_status() -> None:
     error = OutcomeUnknown(idempotency_key="order 77")
     problem = describe(error)
     assert problem["idempotency_key"] == "order 77"
-    assert problem["message"] == (
-        "The command may have been applied. Use `distinv resolve 'order 77'` to find out."
-    )
-    assert exit_status(error) == 3
+    assert problem["message"] == "The command may have been applied."
+    assert exit_status(error) == 4
 
 
 def test_exit_status_is_1_if_the_request_could_be_valid_later() -> None:

@@ -10,6 +10,7 @@ import argparse
 import sys
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any
+from uuid import uuid4
 
 from distinv.cli.connection import with_client
 from distinv.cli.inventory.amounts import explain_lines, look_up_units
@@ -42,10 +43,22 @@ def arguments_of(options: argparse.Namespace, method: str) -> dict[str, Any]:
 
     from distinv.methods.async_methods import AsyncMethods
 
+    parameters = signature(getattr(AsyncMethods, method)).parameters
+    if "idempotency_key" in parameters:
+        options.command_key = _key_of(options)
     given = vars(options) | {"timeout": None}  # The client itself gets the timeout.
     given["lines"] = None  # `call` converts them, once it is connected.
-    parameters = signature(getattr(AsyncMethods, method)).parameters
+    given["idempotency_key"] = getattr(options, "command_key", None)
     return {name: given[name] for name in parameters if given.get(name) is not None}
+
+
+def _key_of(options: argparse.Namespace) -> str | None:
+    """Return the command's idempotency key, with which an unknown outcome can be repeated."""
+    key: str | None = getattr(options, "idempotency_key", None)
+    # A command that sets `cut_short` is safe to repeat as it is.
+    if key is None and not hasattr(options, "cut_short"):
+        return str(uuid4())
+    return key
 
 
 def _as_lines(lines: list[Line]) -> dict[str, Any]:

@@ -114,7 +114,7 @@ def test_idempotency_key_takes_effect_once(shop: CommandLine) -> None:
     assert shop("resolve", "order-78", "--json").json == {"receipt": None}
     assert shop("resolve", "order-78").out == "the command has not been applied\n"
     unknown = shop("resolve", "s0000000000ffffff:1", "--json")
-    assert unknown.status == 3
+    assert unknown.status == 4
     assert unknown.json["error"]["code"] == "outcome_unknown"
 
 
