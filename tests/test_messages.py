@@ -61,13 +61,18 @@ def test_with_paths_changes_no_other_value():
         (error_of(Reason.NOTHING_STAYS_OPEN), "Use `distinv release`"),
         (error_of(Reason.NOT_A_SALE, 7), "--no-restock"),
         (error_of(Reason.COUNT_OUTDATED, 2, "A", "main", 1), "`distinv count remove`"),
-        (OutcomeUnknown(FINISH_ADVICE, idempotency_key="k"), "call `distinv resolve k`"),
+        (OutcomeUnknown(FINISH_ADVICE, idempotency_key="k"), "repeating the command finishes it"),
         (UnknownItem(), "`distinv items put`"),
-        (still_unknown("a  {b}", NoLeader()), "`distinv resolve 'a  {b}'`"),
     ],
 )
 def test_command_line_rewords_advice_but_not_data(error, expected):
     assert expected in describe(error)["message"]
+
+
+def test_command_line_omits_the_advice_for_python():
+    message = describe(still_unknown("k", NoLeader()))["message"]
+    assert "may have been applied" in message
+    assert "resolve" not in message
 
 
 def test_http_rewords_advice_but_not_data():

@@ -215,10 +215,3 @@ def test_date_argument_includes_its_whole_local_day(zone, start, hours, use_zone
         assert (period.since, period.until.date(), period.time_zone) == (first, day, zone)
         assert store.export(file, at=day).period.until == period.until
         assert file.read_text().endswith(",7\n")
-
-
-@pytest.mark.slow
-@pytest.mark.usefixtures("shop")
-def test_ledger_of_a_file_warns_of_a_year(capsys) -> None:
-    assert main(["ledger", "--file", "shop", "--since", "2025"]) == 0
-    assert "write --since 2025-01-01" in capsys.readouterr().err

@@ -181,7 +181,8 @@ async def test_http_caller_gets_the_warning_in_a_header(anyio_backend):
             responses.append(await http.post("/counts/1/apply", json=dated))
             responses.append(await http.put("/levels/杯", json=setting | dated))
             steps = [{"op": "set_on_hand", "sku": "杯"} | setting]
-            responses.append(await http.post("/execute", json={"ops": steps} | dated))
+            key = {"Idempotency-Key": "count"}
+            responses.append(await http.post("/execute", json={"ops": steps} | dated, headers=key))
     for response in responses:
         assert "occurred_at" in response.headers.get("Distinv-Warning", ""), response.text
 

@@ -101,7 +101,9 @@ def _quantity(line: TypedLine, item: Item | None) -> int:
     if item is None:
         if line.is_bare:
             return int(line.number)  # The servers reject the command, or replay it by its key.
-        raise UnknownItem(f"There is no item {line.sku!r}: create it with `distinv items put` first.")
+        raise UnknownItem(
+            f"There is no item {line.sku!r}: create it with `distinv items put` first."
+        )
     if line.unit not in (None, item.unit):
         raise InvalidQuantity(f"the unit of {item.sku} is {item.unit!r}, not {line.unit!r}")
     if not item.scale and "." in line.number:  # In many countries, 1.000 is a thousand.

@@ -167,7 +167,7 @@ def test_items_are_found_by_barcode(shop: CommandLine) -> None:
     [
         (("amend", "1"), "required: SKU=QUANTITY"),
         (("fulfill",), "required: ID\n"),
-        (("fulfill", "1", "a=1.25"), "for an item with scale 3, write 1.25 as 1250"),
+        (("fulfill", "1", "a=1,25"), "or an amount such as 1.25kg"),
         (("fulfill", "1", "a=1@"), "has no location after the @"),
         (("reorder-point", "a=1@berlin"), "covers all locations; omit @berlin"),
         (("reserve", "a=1", "--commit", "--ttl", "1h"), "not allowed with argument --commit"),

@@ -190,7 +190,7 @@ def test_failure_to_print_is_not_reported_as_a_rejected_command(
     assert put(None) == 0
     sys.stdout.close()
     with open("/dev/full", "w", encoding="utf-8") as full:
-        assert put(full) == 3
+        assert put(full) == 4
     assert "No space left" in capsys.readouterr().err
 
 
@@ -200,7 +200,7 @@ def test_failure_to_print_is_not_reported_as_a_rejected_command(
 @pytest.mark.parametrize(
     ("arguments", "text"),
     [
-        (("ship", "a=1.5"), "'1.5' for a is not a whole number"),
+        (("ship", "a=1,5"), "'1,5' for a is not a whole number"),
         (("ship", "a=" + "9" * 5_000), "is not a whole number"),
         (("ship", "a"), "not SKU=QUANTITY"),
         (("ship", "a=-1"), "-1"),

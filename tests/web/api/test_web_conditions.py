@@ -176,7 +176,7 @@ async def test_request_returns_412_if_the_resource_changes_after_the_check(call,
 
 @pytest.mark.slow
 async def test_conditional_request_rejects_a_server_generated_key(call):
-    key = (await call("POST", "/ship", {"lines": {"MUG": 1}})).json["idempotency_key"]
+    key = (await call("PUT", "/reorder-points/MUG", {"reorder_point": 1})).json["idempotency_key"]
     assert (await call("PUT", "/items/NEW", {}, if_match="*", idempotency_key=key)).status == 400
 
 
