@@ -245,7 +245,9 @@ class QuantityExceeded(Rejected):
 
 
 class IdempotencyKeyReused(Rejected):
-    """The idempotency key was already used for a different command.
+    """The idempotency key was already used for a different command, or by another credential.
+
+    The command that first used the key is booked, and this one is not.
 
     Attributes:
         original_seq: Seq of the command that first used the key.

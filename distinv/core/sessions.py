@@ -6,6 +6,9 @@ its number directly follows the last number of its session. A duplicate in the l
 recognized by its number, and a lost command blocks all later commands. Results are kept for as long
 as the client may still request them.
 
+A hash of each command is kept with its result. A client that is resumed from a memory snapshot uses
+its numbers again, and must not get the results of the commands that first had them.
+
 All times are log times. Results are opaque bytes.
 """
 
@@ -56,6 +59,13 @@ class Session:
     """Results of the commands `first..last`, by number."""
     results_bytes: int = 0
     first: int = 1
+    hashes: dict[int, int] = field(factory=dict)
+    """Hashes of the commands in `results`. Cancellations and protocols before 10 leave none."""
+
+    def drop_first_result(self) -> None:
+        self.results_bytes -= len(self.results.pop(self.first))
+        self.hashes.pop(self.first, None)
+        self.first += 1
 
 
 Admission: TypeAlias = Session | Skip
@@ -74,6 +84,7 @@ class SessionRow(msgspec.Struct, frozen=True, array_like=True):
     last: int
     closed: bool
     results: tuple[tuple[int, bytes], ...]
+    hashes: dict[int, int] = {}
 
 
 _encoder = msgspec.msgpack.Encoder()
@@ -81,17 +92,19 @@ _decoder = msgspec.msgpack.Decoder(SessionRow)
 
 
 def encode_session(session: Session) -> bytes:
-    return _encoder.encode(
-        SessionRow(
-            session.nonce,
-            session.name,
-            session.used,
-            session.used_us,
-            session.last,
-            session.closed,
-            tuple(session.results.items()),
-        )
+    row = SessionRow(
+        session.nonce,
+        session.name,
+        session.used,
+        session.used_us,
+        session.last,
+        session.closed,
+        tuple(session.results.items()),
+        session.hashes,
     )
+    if not row.hashes:  # Logs before protocol 10 must not store the last field.
+        return _encoder.encode(msgspec.structs.astuple(row)[:-1])
+    return _encoder.encode(row)
 
 
 def decode_session(session: int, data: bytes) -> Session:
@@ -109,6 +122,7 @@ def decode_session(session: int, data: bytes) -> Session:
         dict(row.results),
         size,
         row.last - len(row.results) + 1,
+        row.hashes,
     )
 
 
@@ -176,8 +190,7 @@ class SessionTable:
             if state is not self._newest:
                 self._touch(state)
             while state.first < lowest and state.results:
-                state.results_bytes -= len(state.results.pop(state.first))
-                state.first += 1
+                state.drop_first_result()
         # This test comes before the next, so that a retry gets its result even in a closed session.
         if number <= state.last:
             return Skip.DUPLICATE
@@ -192,19 +205,25 @@ class SessionTable:
         """
         return state.results_bytes + size <= self._limits.session_results_bytes
 
-    def record(self, state: Session, result: bytes) -> None:
+    def record(self, state: Session, result: bytes, command_hash: int | None = None) -> None:
         """Record the result of the command that `admit` has just admitted."""
         state.last += 1
         state.results[state.last] = result
         state.results_bytes += len(result)
+        if command_hash is not None:
+            state.hashes[state.last] = command_hash
         if state.last - state.first >= self._limits.session_window:
             self._drop_oldest(state)
 
     def _drop_oldest(self, state: Session) -> None:
         """Drop the oldest results until the rest fit in the session window."""
         while len(state.results) > self._limits.session_window:
-            state.results_bytes -= len(state.results.pop(state.first))
-            state.first += 1
+            state.drop_first_result()
+
+    def command_hash(self, session: int, number: int) -> int | None:
+        """Return the hash that was recorded with a result, or None if there is none."""
+        state = self._sessions.get(session)
+        return None if state is None else state.hashes.get(number)
 
     def result(self, session: int, number: int) -> bytes | None:
         """Return the recorded result, or None if there is none or it was dropped."""
@@ -276,6 +295,7 @@ class SessionTable:
             assert list(session.results) == list(range(session.first, session.last + 1))
             assert len(session.results) <= self._limits.session_window
             assert session.results_bytes == sum(map(len, session.results.values()))
+            assert session.hashes.keys() <= session.results.keys()
             assert session.closed or self._nonces[session.nonce] == session.id
 
     def _touch(self, state: Session) -> None:

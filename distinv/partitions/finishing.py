@@ -329,6 +329,13 @@ async def _record(requests: PartitionRequests, number: int, seq: int) -> Record:
     return Record(row.seq, row.time_us, row.actor, effects_of(row))
 
 
+async def credential_of(requests: PartitionRequests, number: int, seq: int) -> str | None:
+    """Return the name of the credential that has sent a keyed command, if any has."""
+    record = await _record(requests, number, seq)
+    use = record.effects[-1].subject
+    return record.actor if isinstance(use, KeyUse) and use.has_credential else None
+
+
 def lost_reservation(attempt: OrderAttempt, number: int) -> StorageError:
     return StorageError(
         f"partition {number} no longer has its reservation for {attempt.reference}. Either the "

@@ -45,12 +45,13 @@ from distinv.inventory.protocol.commands import (
 )
 from distinv.inventory.protocol.hashes import payload_hash
 from distinv.inventory.protocol.outcomes import Accepted
+from distinv.inventory.protocol.shared_keys import has_shared_key
 from distinv.model import Reservation
 from distinv.partitions import finishing
 from distinv.partitions.finishing import OrderAttempt
 from distinv.partitions.precheck import precheck
 from distinv.partitions.requests import PartitionRequests, gather, raise_first, try_each
-from distinv.partitions.results import combine_errors, key_reused
+from distinv.partitions.results import combine_errors, key_of_other_credential, key_reused
 from distinv.partitions.routing import split
 
 TTL_US = 30_000_000
@@ -128,9 +129,25 @@ class PartitionedOrder:
             attempt = finishing.attempt_sold_by(use, len(self._requests.numbers))
             if attempt is None or attempt.order != self._reference:
                 raise key_reused(self._key, number, use.seq)
+            await self._check_credential(self._key, uses)
             return attempt
         raise_first(errors)
         return None
+
+    async def _check_credential(self, key: str, uses: dict[int, Accepted]) -> None:
+        """Raise IdempotencyKeyReused if another credential has sold the order.
+
+        A sold order is not sent again, so the servers cannot check this.
+        """
+        # Any client may have completed the other partitions, so only the first shows the seller.
+        first = self._numbers[0]
+        claims = self._requests.clients[first - 1].claims
+        if claims is None or first not in uses or has_shared_key(Command((), key)):
+            return
+        seq = uses[first].seq
+        owner = await finishing.credential_of(self._requests, first, seq)
+        if owner is not None and owner != claims.name:
+            raise key_of_other_credential(key, seq, owner)
 
     async def _open(self) -> OrderAttempt:
         """Create the order's primary reservation. If an earlier call with the same key already

@@ -114,3 +114,10 @@ def key_reused(key: str, number: int, seq: int) -> IdempotencyKeyReused:
         seq=NO_SEQ,
     )
     return with_reason(error, Reason.KEY_REUSED, (key, seq))
+
+
+def key_of_other_credential(key: str, seq: int, owner: str) -> IdempotencyKeyReused:
+    reason = Reason.KEY_OF_OTHER_CREDENTIAL
+    values = key, seq, owner
+    error = IdempotencyKeyReused(message_of(reason, values), original_seq=seq, seq=NO_SEQ)
+    return with_reason(error, reason, values)

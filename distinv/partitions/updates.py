@@ -24,9 +24,10 @@ from distinv.inventory.protocol import commands as c
 from distinv.inventory.protocol.declarations import Across
 from distinv.inventory.protocol.kinds import RESERVING
 from distinv.inventory.protocol.outcomes import Accepted
+from distinv.inventory.protocol.rejections import is_of_other_credential, reason_of
 from distinv.partitions.precheck import precheck
 from distinv.partitions.requests import PartitionRequests, raise_first, try_each
-from distinv.partitions.results import combine_errors, key_reused, merged
+from distinv.partitions.results import combine_errors, key_of_other_credential, key_reused, merged
 from distinv.partitions.routing import RESERVED, Parts
 
 
@@ -120,6 +121,9 @@ async def _send_share(requests: PartitionRequests, parts: Parts, key: str, numbe
     try:
         return await requests.send(number, *share.values(), key=own_key)
     except IdempotencyKeyReused as error:
+        if is_of_other_credential(error):
+            _, (_, _, owner) = reason_of(error)
+            raise key_of_other_credential(key, error.original_seq, str(owner)) from None
         raise key_reused(key, number, error.original_seq) from None
     except DistinvError as error:
         indexes_in_command = list(share)

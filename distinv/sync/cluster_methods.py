@@ -184,7 +184,8 @@ class ClusterMethods:
         The change is stored in the log, and overrides the servers' own options from then on.
 
         Args:
-            confirmed: Allow a lower `keys_kept_us`, which permanently forgets older keys.
+            confirmed: Allow a change that shortens the lifetime of idempotency keys, and so
+                permanently forgets older ones.
             timeout: Seconds to wait. The default is the client's timeout.
             changes: New values for fields of `SharedLimits`. Pass none to only read the limits.
 

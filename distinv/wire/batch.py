@@ -7,6 +7,7 @@ append-only.
 from __future__ import annotations
 
 from typing import TypeAlias
+from zlib import crc32
 
 import msgspec
 
@@ -34,6 +35,13 @@ class SessionCommand(msgspec.Struct, frozen=True, array_like=True, tag=2):
     lowest: int
     command: bytes
     """The encoded command, or empty if it was cancelled. A cancelled command has no effect."""
+
+
+class CredentialCommand(SessionCommand, frozen=True, tag=9):
+    """A command from the holder of a credential, whose name is that of the session.
+
+    Sessions outlive upgrades, so the mark is on the command, and not on the opening of its session.
+    """
 
 
 class CloseSession(msgspec.Struct, frozen=True, array_like=True, tag=3):
@@ -117,6 +125,7 @@ NO_PLUGINS = ChosenPlugins()
 LogCommand: TypeAlias = (
     OpenCommand
     | SessionCommand
+    | CredentialCommand
     | CloseSession
     | ClusterSettings
     | Revocation
@@ -127,6 +136,14 @@ LogCommand: TypeAlias = (
 
 OFFSET_BITS = 12
 """Bits reserved for a command's offset in its batch; see `Limits.batch_commands`."""
+
+
+def command_hash(command: bytes) -> int | None:
+    """Return the hash of an encoded command, or None for a cancellation, which has no content.
+
+    The hash only detects accidents within one client's session, so a CRC is enough.
+    """
+    return crc32(command) if command else None
 
 
 def session_id(index: int, offset: int) -> int:

@@ -9,8 +9,16 @@ from typing import Any, NamedTuple
 from attrs import evolve, fields
 
 from distinv._util.field_types import Number, Text
-from distinv.config import KEYS_MAX_BEFORE_PROTOCOL_3, NO_KEY_LIMIT, Limits, SharedLimits
+from distinv.config import (
+    KEYS_KEPT_LEAST_US,
+    KEYS_KEPT_NOT_SET,
+    KEYS_MAX_BEFORE_PROTOCOL_3,
+    NO_KEY_LIMIT,
+    Limits,
+    SharedLimits,
+)
 from distinv.errors import ConfigError
+from distinv.wire.key_lifetime import key_lifetime_us
 from distinv.wire.versions import Since
 
 
@@ -59,10 +67,13 @@ def encode_limits(limits: SharedLimits, protocol: int = 2) -> tuple[Limit, ...]:
     """Return the limits that differ from the defaults; usually there are none.
 
     Before protocol 3, `keys_max` defaulted to one million, so for those protocols that value is
-    omitted too. Beacons always use protocol 2 for their limits.
+    omitted too. So are seven days for `keys_kept_us` before protocol 10. Beacons always use
+    protocol 2 for their limits.
     """
     if protocol < Since.INDEXES and limits.keys_max == KEYS_MAX_BEFORE_PROTOCOL_3:
         limits = evolve(limits, keys_max=NO_KEY_LIMIT)
+    if protocol < Since.LASTING_KEYS and limits.keys_kept_us == KEYS_KEPT_LEAST_US:
+        limits = evolve(limits, keys_kept_us=KEYS_KEPT_NOT_SET)
     values = [getattr(limits, field.name) for field in _FIELDS]
     return tuple(
         [
@@ -89,6 +100,9 @@ def named_limits(values: Mapping[str, Any]) -> tuple[Limit, ...]:
             raise ConfigError(f"{name!r:.40} is not a shared limit; `distinv limits` lists them")
         if type(value) not in (int, float) or not value >= 1:
             raise ConfigError(f"{name} must be at least 1, or inf for no limit, not {value!r:.40}")
+    # A server of an earlier release would take this value literally, and diverge.
+    if values.get("keys_kept_us") == KEYS_KEPT_NOT_SET:
+        raise ConfigError("to keep keys until they are archived, set keys_kept_us to inf")
     changes = given_limits(Limits(**values))
     if problem := ineffective_limits(changes):
         raise ConfigError(problem)
@@ -107,7 +121,7 @@ def ineffective_limits(limits: Sequence[Limit]) -> str:
     return ". ".join(problems)
 
 
-def effective_limits(limits: SharedLimits) -> dict[str, int]:
+def effective_limits(limits: SharedLimits, protocol: int) -> dict[str, int]:
     """Return the value that each shared limit has for a client's commands, by name."""
     values = {}
     for field in _FIELDS:
@@ -115,6 +129,7 @@ def effective_limits(limits: SharedLimits) -> dict[str, int]:
         if field.name in _LOWER_ONLY:
             value = min(value, getattr(_DEFAULTS, field.name))
         values[field.name] = value
+    values["keys_kept_us"] = key_lifetime_us(limits, protocol)
     return values
 
 
@@ -162,4 +177,4 @@ def _name(number: int) -> str:
 def _value(number: int, among: dict[int, int]) -> str:
     default = _FIELDS[number].default if number < len(_FIELDS) else "not set"
     value = among.get(number, default)
-    return "not set" if value == NO_KEY_LIMIT else str(value)
+    return "not set" if value in (NO_KEY_LIMIT, KEYS_KEPT_NOT_SET) else str(value)

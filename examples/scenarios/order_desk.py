@@ -15,7 +15,7 @@ errors. `settle` covers every case:
 With this handling, no network or server failure can duplicate or lose a sale.
 
 The program itself may also crash and be rerun. It therefore derives an idempotency key from
-`--reference`, so that an order repeated within seven days takes effect only once. Without a
+`--reference`, so that a repeated order takes effect only once. Without a
 reference, each run is a new sale.
 
 With `--json`, the last line of output is a JSON report. Exit status: 0 on success, 1 if stock is

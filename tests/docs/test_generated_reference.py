@@ -103,7 +103,8 @@ def test_setting_without_a_docstring_is_rejected(monkeypatch: pytest.MonkeyPatch
 def test_settings_are_shown_in_readable_units() -> None:
     shown = dict(re.findall(r"^\| `(\w+)` \| (.*?) \|", CONFIGURATION, re.MULTILINE))
     assert shown["session_kept_us"] == "24 h"
-    assert shown["keys_kept_us"] == "7 days"
+    assert shown["keys_kept_us"] == "no limit"
+    assert shown["session_kept_us"] == "24 h"
     assert shown["message_bytes"] == "4 MiB"
     assert shown["level_max"] == "2⁶³ − 1"
     assert shown["lines_per_command"] == "5,000"

@@ -13,6 +13,7 @@ from attrs import evolve, fields_dict, frozen
 from support.inventory.inventory_kit import DAY_US, Log
 
 from distinv import ConfigError, InvalidRequest, InventoryStore, calls
+from distinv._util.field_types import NUMBER_MAX
 from distinv.config import NO_KEY_LIMIT, SECOND, Limits, SharedLimits
 from distinv.errors import DistinvError
 from distinv.inventory.apply.machine import StateMachine
@@ -271,7 +272,7 @@ CASES = {
     "effects_bytes": Case(by_commands(record_bytes), 10_000, True),
     "key_chars": Case(by_commands(use_long_key), 8, False),
     "keys_max": Case(by_commands(use_keys), 8, False),
-    "keys_kept_us": Case(by_log(remembers_key), DAY_US, True),
+    "keys_kept_us": Case(by_log(remembers_key), DAY_US, False),
     "keys_forgotten": Case(by_log(forgets_keys), 8, True),
     "sessions_max": Case(by_log(keeps_sessions), 8, True),
     "session_kept_us": Case(by_log(keeps_idle_session), 3_600 * SECOND, True),
@@ -283,7 +284,7 @@ CASES = {
     "reservation_ttl_us": Case(by_commands(reserve_for), DAY_US, False),
     "counts_max": Case(by_commands(open_counts), 8, True),
 }
-UNLIMITED = ("level_max", "keys_max")
+UNLIMITED = ("level_max", "keys_max", "keys_kept_us")
 """The limits whose default means no limit."""
 RAISABLE = [name for name, case in CASES.items() if case.can_exceed_default]
 LOWER_ONLY = [name for name in CASES if name not in (*RAISABLE, *UNLIMITED)]
@@ -307,7 +308,7 @@ async def test_lowered_limit_takes_effect_until_it_is_raised_again(
         await shop.set_limit(name, case.low)
         assert await case.probe(shop, case.low // 2)
         assert not await case.probe(shop, 2 * case.low)
-        await shop.set_limit(name, getattr(DEFAULTS, name))
+        await shop.set_limit(name, NUMBER_MAX if name in UNLIMITED else getattr(DEFAULTS, name))
         assert await case.probe(shop, 2 * case.low)
 
 

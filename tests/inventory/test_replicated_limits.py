@@ -133,7 +133,7 @@ def test_settings_proposed_before_a_limit_change_do_not_undo_it() -> None:
         (None, True),
         (Limits(), True),
         (evolve(MANY, counts_max=7), True),
-        (Limits(keys_kept_us=Limits().keys_kept_us), False),
+        (Limits(keys_kept_us=7 * 86_400_000_000), False),
     ],
 )
 def test_store_keeps_the_limits_that_are_omitted(tmp_path, limits, is_kept) -> None:

@@ -84,7 +84,7 @@ def test_resolve_finds_a_command_by_its_idempotency_key(shop: CheckedStore) -> N
     assert shop.resolve("order-8") is None
     shop.now.now_us += 7 * DAY_US
     shop.put_item("A")
-    assert shop.resolve("order-7") is None
+    assert shop.resolve("order-7") == evolve(receipt, replayed=True)
 
 
 def test_store_resolves_the_last_command_of_an_earlier_session(tmp_path: Path) -> None:

@@ -87,6 +87,8 @@ class Process:
 
 
 class FakeClient:
+    claims = None
+
     def __init__(self, store: InventoryStore, process: Process) -> None:
         self._store, self._process = backend_of(store), process
 
@@ -170,7 +172,7 @@ class Run:
                     network.start_soon(self.call, network, reference, key)
             for _ in range(random.randrange(4)):
                 network.start_soon(self.finish, network, self.faults)
-        days = random.choice([0, 0, 8])  # Keys expire after 7 days.
+        days = random.choice([0, 0, 8])
         await anyio.sleep(days * DAY_S)
         async with anyio.create_task_group() as network:
             await self.finish(network, 0)
@@ -182,7 +184,7 @@ class Run:
         for store in self.stores:
             assert all(level.available == level.on_hand for level in store.iter_levels())
         for reference, key in keys.items():
-            if key == reference and not days:
+            if key == reference:
                 await self.retry(key)
 
     async def retry(self, key: str) -> None:

@@ -6,9 +6,12 @@ import anyio
 import pytest
 from partitioned_shop import ORDER, SOLD, A, C, before, client_of, cut, stock, stocked
 
+from distinv import new_key
 from distinv.client import attempts
-from distinv.errors import ConfigError, OutcomeUnknown, Unavailable
+from distinv.credentials import make_claims
+from distinv.errors import ConfigError, IdempotencyKeyReused, OutcomeUnknown, Unavailable
 from distinv.inventory.protocol.commands import Fulfill, Receive
+from distinv.wire.keyring import make_credential
 
 pytestmark = [pytest.mark.anyio, pytest.mark.slow]
 
@@ -56,3 +59,19 @@ async def test_open_and_aclose_work_from_different_tasks() -> None:
         assert await stock(shop) == SOLD
         with pytest.raises(ConfigError, match="closed"):
             await till.level(A)
+
+
+@pytest.mark.parametrize("method", ["ship", "receive"])
+async def test_key_across_partitions_replays_only_for_its_credential(method: str) -> None:
+    key = new_key()
+    first, second = (make_credential(key, make_claims(name, "read,sell,receive")) for name in "ab")
+    async with (
+        stocked(key=key) as (operator, clusters),
+        client_of(clusters, name="a", key=first) as first_till,
+        client_of(clusters, name="b", key=second) as second_till,
+    ):
+        await getattr(first_till, method)(ORDER, idempotency_key="1001")
+        with pytest.raises(IdempotencyKeyReused, match=r"'1001'.*first command is booked"):
+            await getattr(second_till, method)(ORDER, idempotency_key="1001")
+        for client in first_till, operator:
+            assert (await getattr(client, method)(ORDER, idempotency_key="1001")).replayed

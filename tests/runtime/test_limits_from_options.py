@@ -27,7 +27,7 @@ async def test_omitted_option_changes_no_limit():
 
 
 async def test_option_of_a_minority_changes_no_limit_even_on_the_leader():
-    async with shop(shared_log=False) as (cluster, client):
+    async with shop(shared_log=False, keys_kept_us=WEEK) as (cluster, client):
         odd_one = (await cluster.followers())[0]
         await restart(cluster, [odd_one], keys_kept_us=LONG)
 

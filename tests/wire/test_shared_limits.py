@@ -9,7 +9,7 @@ import pickle
 import pytest
 from attrs import asdict, evolve, fields
 
-from distinv.config import NO_KEY_LIMIT, Limits, SharedLimits
+from distinv.config import KEYS_KEPT_NOT_SET, NO_KEY_LIMIT, Limits, SharedLimits
 from distinv.errors import ConfigError
 from distinv.wire.shared_limits import (
     Limit,
@@ -54,7 +54,7 @@ def test_shared_limit_defaults_never_change() -> None:
         "effects_bytes": 2 << 20,
         "key_chars": 128,
         "keys_max": NO_KEY_LIMIT,  # Before protocol 3, this means 1,000,000.
-        "keys_kept_us": 604_800_000_000,
+        "keys_kept_us": KEYS_KEPT_NOT_SET,  # Before protocol 10, this means seven days.
         "keys_forgotten": 1_024,
         "sessions_max": 10_000,
         "session_kept_us": 86_400_000_000,
@@ -126,4 +126,5 @@ def test_effective_limits_ignore_a_stored_raise_that_has_no_effect() -> None:
     stored = SharedLimits(
         note_chars=defaults.note_chars + 1, sku_chars=5, counts_max=defaults.counts_max + 1
     )
-    assert effective_limits(stored) == asdict(evolve(stored, note_chars=defaults.note_chars))
+    expected = evolve(stored, note_chars=defaults.note_chars, keys_kept_us=604_800_000_000)
+    assert effective_limits(stored, 9) == asdict(expected)

@@ -36,7 +36,7 @@ def settings_table(class_name: str) -> str:
 
 
 def _shown(name: str, value: Any) -> str:
-    if value == config.NO_KEY_LIMIT:
+    if value in (config.NO_KEY_LIMIT, config.KEYS_KEPT_NOT_SET):
         return "no limit"
     if name.endswith("_us"):
         return _in_units(value, _UNITS_US)

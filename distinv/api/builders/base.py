@@ -61,8 +61,8 @@ class CommandOptions(TypedDict, total=False):
             level's last physical count leaves `on_hand` unchanged, because the count contains it.
         late: Pass "apply" to change `on_hand` even if a count already contains the movement.
         idempotency_key: Key of at most 128 characters that makes retries safe. Commands with the
-            same key take effect only once, whichever client sends them. Keys are kept for 7 days by
-            default.
+            same key take effect only once, and another credential cannot replay them. By default,
+            a key lasts until its command is archived.
         timeout: Seconds to wait for the outcome. The default is the client's timeout. Only methods
             accept this option; the functions in `distinv.calls` raise TypeError.
     """

@@ -37,7 +37,7 @@ def add_to(commands: Commands) -> None:
         help="a whole number, or inf",
     )
     parser.add_argument(
-        "--yes", action="store_true", help="allow a lower keys_kept_us, which forgets older keys"
+        "--yes", action="store_true", help="allow a change that forgets older idempotency keys"
     )
     add_client(parser)
     parser.set_defaults(run=_run)

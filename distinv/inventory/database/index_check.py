@@ -11,7 +11,7 @@ from distinv.inventory.database.replay import tracked_records
 from distinv.inventory.ledger.ledger_blocks import LedgerReader
 from distinv.inventory.ledger.ledger_index import LedgerIndex, key_use, references_of
 from distinv.inventory.migrations.older_stores import keys_forgotten_to, table_problems
-from distinv.inventory.protocol.history import KeyUse
+from distinv.wire.key_lifetime import key_lifetime_us
 
 
 def index_problems(database: Database, state: StoreState, limits: Limits) -> Iterator[str]:
@@ -25,7 +25,8 @@ def index_problems(database: Database, state: StoreState, limits: Limits) -> Ite
     if state.indexed_after is None:
         return
     index = LedgerIndex(database, indexed_after)
-    expired_us = max(state.keys_expired_us, state.time_us - limits.keys_kept_us)
+    lifetime_us = key_lifetime_us(limits, state.protocol)
+    expired_us = max(state.keys_expired_us, state.time_us - lifetime_us)
     for record in tracked_records("checking the indexes", database, indexed_after + 1):
         use, seq = key_use(record), record.seq
         # The index drops expired keys, so only the others must be in it.
@@ -52,7 +53,8 @@ def _key_table_problems(
         record = ledger.record(seq)
         if record is None:
             yield f"key {key!r} refers to seq {seq}, which is not in the ledger"
-        elif seq >= state.keys_recorded_from and (
-            key_use(record) != KeyUse(key, digest) or record.time_us not in (0, time_us)
-        ):
-            yield f"key {key!r} does not match the ledger row at seq {seq}"
+        elif seq >= state.keys_recorded_from:
+            use = key_use(record)
+            is_same_use = use is not None and use.key == key and use.hash == digest
+            if not is_same_use or record.time_us not in (0, time_us):
+                yield f"key {key!r} does not match the ledger row at seq {seq}"

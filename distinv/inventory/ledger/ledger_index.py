@@ -26,7 +26,6 @@ from hashlib import blake2b
 from itertools import chain
 from typing import ClassVar, TypeAlias
 
-from distinv.config import Limits
 from distinv.errors import StoreDamaged
 from distinv.inventory.database.contents import Database
 from distinv.inventory.ledger.landmark_index import landmark_texts
@@ -440,6 +439,8 @@ class LedgerIndex:
         self.references = ReferenceIndex(database)
         self._expired_to = 0
         """A seq up to which all keys have expired. It is updated once per `SHARDS` steps."""
+        self.removed_to = 0
+        """Seq up to which archived commands have left the ledger. Their keys are dropped too."""
         self._step = 0
         self._rows = 0
         """Number of ledger rows written since the last step."""
@@ -490,7 +491,7 @@ class LedgerIndex:
             if step % SHARDS == 0:
                 ledger = LedgerReader(self._database)
                 self._expired_to = ledger.first_seq_at(expired_us + 1, last_seq) - 1
-            self.keys.merge(step, self._expired_to)
+            self.keys.merge(step, max(self._expired_to, self.removed_to))
             self.keys.refresh_filter(step)
         self._step += steps
         # Every shard has been written since these steps, so their entries are in the tables.
@@ -501,12 +502,12 @@ def key_hash(key: str) -> bytes:
     return _hash(key, KeyIndex.HASH_BYTES)
 
 
-def expiry_cutoff(now_us: int, limits: Limits) -> int:
+def expiry_cutoff(now_us: int, lifetime_us: int) -> int:
     """Return the time up to which keys stay expired, even if the limit is raised.
 
     This is always before `now_us`, because further commands can have that same time.
     """
-    return now_us - max(1, limits.keys_kept_us)
+    return now_us - max(1, lifetime_us)
 
 
 def key_use(record: Record) -> KeyUse | None:

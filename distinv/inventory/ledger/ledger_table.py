@@ -39,6 +39,7 @@ from distinv.inventory.ledger.ledger_lines import LineReader
 from distinv.inventory.ledger.ledger_walk import Walk
 from distinv.inventory.protocol.history import Kind, Record, decode_effects
 from distinv.inventory.protocol.queries import Measure, row_checksum
+from distinv.wire.key_lifetime import key_lifetime_us
 
 HistoryPosition: TypeAlias = tuple[int, int]
 """A position in the history, as (seq, number).
@@ -83,6 +84,8 @@ class LedgerTable:
     def __init__(self, database: Database, limits: Limits, state: StoreState) -> None:
         self._database = database
         self._limits = limits
+        self._key_lifetime_us = key_lifetime_us(limits, state.protocol)
+        self._keys_expired_us = state.keys_expired_us
         after, seq = state.indexed_after, state.seq
         # `after` is None before schema 5, which added the indexes, the samples and the blocks.
         self.index = None if after is None else LedgerIndex(database, after)
@@ -370,7 +373,8 @@ class LedgerTable:
         self.ahead_rows = max(1, self._limits.store_ahead_rows - self._writer.odd_rows)
         if self.index is not None and commands:
             seq, _, time_us, _, _ = commands[-1]
-            expired_us = expiry_cutoff(time_us, self._limits)
+            expired_us = max(self._keys_expired_us, expiry_cutoff(time_us, self._key_lifetime_us))
+            self.index.removed_to, _ = self.horizon.removed
             self.index.on_rows_written(len(commands), seq, self._limits.index_step_rows, expired_us)
         if self._former_units:
             self._references += chain.from_iterable(self._former_units.values())

@@ -1,4 +1,4 @@
-"""Explicit idempotency keys, which are remembered for `Limits.keys_kept_us` of log time.
+"""Explicit idempotency keys, which last until they are archived or their lifetime ends.
 
 The ledger records each key with its command. From protocol 3 on, keys are looked up in the ledger
 through `ledger_index`, so their number is limited only by the disk.
@@ -21,6 +21,8 @@ from distinv.inventory.ledger.ledger_index import expiry_cutoff, key_hash, key_u
 from distinv.inventory.migrations.older_stores import keys_forgotten_to
 from distinv.inventory.state.key_filter import KeyFilter
 from distinv.inventory.state.tables import Tables
+from distinv.wire.key_lifetime import key_lifetime_us
+from distinv.wire.versions import Since
 
 _NEVER = 1 << 64
 
@@ -43,6 +45,8 @@ class KeyTable:
         self._database = database = tables.database
         self._tables = tables
         self._limits = limits
+        self.lifetime_us = key_lifetime_us(limits, state.protocol)
+        self._removes_archived = state.protocol >= Since.LASTING_KEYS
         self._index = None if tables.ledger.index is None else tables.ledger.index.keys
         self.expired_us = state.keys_expired_us
         self.limit = limits.keys_max
@@ -56,14 +60,20 @@ class KeyTable:
         self._due: KeyRow | None = None
         """The row that the last call to `get` found but ignored because it had expired, if any."""
         self._filter = KeyFilter(database, state.keys)
-        self.due_us = self._read_due()
-        """Time at which the oldest key is due and `expire` must be called."""
+        self._due_us = _NEVER
+        """Time at which the oldest row expires."""
+        self._oldest_seq = _NEVER
+        self._note_oldest()
         self.forgotten_to = keys_forgotten_to(database, state)
         """All keys that were used after this seq are still stored."""
 
     @property
     def full(self) -> bool:
         return self.count >= self.limit
+
+    def has_due_rows(self, now_us: int) -> bool:
+        """Return whether `expire` must be called."""
+        return self._due_us <= now_us or self._is_removable_as_archived(self._oldest_seq)
 
     def screen(self, keys: list[str], entry: int, proofs: dict[int, dict[str, bytes]]) -> None:
         """Look up the keys of a log entry together, so that `get` is quick for new keys.
@@ -127,10 +137,8 @@ class KeyTable:
         return None
 
     def pin_expired(self, now_us: int) -> None:
-        """Record the current expiry cutoff, so that raising `keys_kept_us` cannot revive expired
-        keys.
-        """
-        self.expired_us = max(self.expired_us, expiry_cutoff(now_us, self._limits))
+        """Record the current expiry cutoff, so that a longer lifetime revives no expired key."""
+        self.expired_us = max(self.expired_us, expiry_cutoff(now_us, self.lifetime_us))
 
     def put(self, key: str, seq: int, time_us: int, payload: bytes) -> None:
         """Store a key that is free, or for which `get` has just returned None."""
@@ -144,7 +152,8 @@ class KeyTable:
             self.write()
             self._forget(self._due)
         if self.count == 0:
-            self.due_us = row.time_us + self._limits.keys_kept_us
+            self._due_us = row.time_us + self.lifetime_us
+            self._oldest_seq = row.seq
         self.count += 1
         self.new[row.key] = row
         self._filter.add(row.key)
@@ -158,17 +167,17 @@ class KeyTable:
         self.write()
         table = self._database.keys
         table.put([(key, seq, now_us, payload) for key, seq, _, payload in table.scan()])
-        self.due_us = now_us + self._limits.keys_kept_us
+        self._due_us = now_us + self.lifetime_us
 
     def expire(self, now_us: int) -> None:
         """Remove up to `Limits.keys_forgotten` keys that are due."""
         self.write()
         for row in self._oldest(self._limits.keys_forgotten):
-            if not self._is_due(row.time_us, now_us):
+            if not (self._is_due(row.time_us, now_us) or self._is_removable_as_archived(row.seq)):
                 break
             self._forget(row)
             self.forgotten_to = row.seq
-        self.due_us = self._read_due()
+        self._note_oldest()
 
     def write(self) -> None:
         """Write the new keys, and leave a transaction open for the caller's further writes."""
@@ -184,11 +193,15 @@ class KeyTable:
         self.count -= 1
 
     def _is_due(self, time_us: int, now_us: int) -> bool:
-        return time_us + self._limits.keys_kept_us <= now_us
+        return time_us + self.lifetime_us <= now_us
 
-    def _read_due(self) -> int:
+    def _is_removable_as_archived(self, seq: int) -> bool:
+        return self._removes_archived and seq <= self._tables.ledger.horizon.seq
+
+    def _note_oldest(self) -> None:
         rows = self._oldest(1) if self.count else []
-        return rows[0].time_us + self._limits.keys_kept_us if rows else _NEVER
+        self._due_us = rows[0].time_us + self.lifetime_us if rows else _NEVER
+        self._oldest_seq = rows[0].seq if rows else _NEVER
 
     def _oldest(self, count: int) -> list[KeyRow]:
         # A key that is missing here only stays stored for longer, because `get` checks its time.

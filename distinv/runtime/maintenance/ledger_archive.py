@@ -70,6 +70,7 @@ from distinv.runtime.maintenance.copies import (
 from distinv.runtime.maintenance.download import download_backup
 from distinv.runtime.maintenance.stores import check_file, read_with, reporting_os_errors
 from distinv.store.inventory_store import InventoryStore
+from distinv.wire.key_lifetime import archivable_age_us
 from distinv.wire.shared_limits import with_shared_limits
 
 _POLL_S = 0.01
@@ -197,7 +198,8 @@ def _resume(path: Path, before: int | datetime) -> Record:
 def _check_age(last: Record, state: StoreState) -> None:
     """Reject recent history before the inventory does, so that no useless file is left."""
     now_us = max(state.time_us, time_ns() // 1_000)
-    latest_us = now_us - with_shared_limits(LIMITS, state.limits).keys_kept_us
+    limits = with_shared_limits(LIMITS, state.limits)
+    latest_us = now_us - archivable_age_us(limits, state.protocol)
     if last.time_us > latest_us:
         latest = datetime_of(max(0, latest_us)).isoformat(timespec="seconds")
         raise Rejected(f"{error_of(Reason.TOO_RECENT, latest)} Nothing was removed.")

@@ -20,6 +20,7 @@ from attrs import frozen
 
 from distinv.config import Limits
 from distinv.entry import NodeId
+from distinv.server.clients.answers import answer_to
 from distinv.server.store.machine import CommandResult
 from distinv.wire.messages import (
     EndSession,
@@ -47,6 +48,7 @@ class _Forwarded:
     client: NodeId
     copy: int
     size: int
+    message: Forwardable
 
 
 class Forwarder:
@@ -69,7 +71,7 @@ class Forwarder:
         self._drop(key)
         if len(self.waiting) >= self._count_max or self._bytes + size > self._bytes_max:
             return None
-        self.waiting[key] = _Forwarded(client, copy, size)
+        self.waiting[key] = _Forwarded(client, copy, size, message)
         self._bytes += size
         return msgspec.structs.replace(message, pass_on=False)  # Forward at most one hop.
 
@@ -89,7 +91,8 @@ class Forwarder:
             case "closed":
                 return waiter.client, SessionEnded(each.session)
             case "result":
-                return waiter.client, Reply(*key, each.result)
+                assert isinstance(waiter.message, Request)
+                return waiter.client, answer_to(waiter.message, each.result, each.command_hash)
         # The only remaining kind is "expired".
         return waiter.client, RequestNotAppended(*key, waiter.copy, "session_expired", "", 0, None)
 

@@ -14,6 +14,7 @@ from distinv.testing.reference.declarations import Definition, Draw
 from distinv.testing.reference.rejections import Rejection
 from distinv.testing.reference.rows import Row
 from distinv.testing.reference.state import OPEN_STATES, State
+from distinv.wire.key_lifetime import archivable_age_us
 
 
 def archive(state: State, seq: int, fingerprint: int, step_lines: int) -> None:
@@ -35,8 +36,8 @@ def _check_may_archive(state: State, seq: int, fingerprint: int) -> None:
         raise Rejection("rejected")  # The caller has saved a different history.
     if state.history[seq].has_operation("expire"):
         raise Rejection("rejected")  # An archive ends at a command.
-    # A retry is answered from the history, so commands stay as long as their idempotency keys.
-    if state.history[seq].time_us + state.limits.keys_kept_us > state.time_us:
+    # A retry is answered from the history, so recent commands must stay.
+    if state.history[seq].time_us + archivable_age_us(state.limits, state.protocol) > state.time_us:
         raise Rejection("rejected")
     if any(key_seq <= seq for key_seq in state.key_seqs):
         raise Rejection("rejected")
@@ -62,7 +63,7 @@ def _fingerprint(state: State, seq: int) -> int:
 
 def _draw(draw: Draw, state: State) -> Row:
     """Usually draw one of the newest commands that are old enough to be archived."""
-    latest_us = state.time_us - state.limits.keys_kept_us
+    latest_us = state.time_us - archivable_age_us(state.limits, state.protocol)
     old = [seq for seq, effects in state.history.items() if effects.time_us <= latest_us]
     group = draw.one(old[-3:], old[-3:], old, list(state.history))
     seq = draw.random.choice(group or [1])

@@ -26,6 +26,7 @@ from distinv.testing.reference.rows import Row, matching
 from distinv.testing.reference.shortfalls import pay_off
 from distinv.testing.reference.sourcing import only_source
 from distinv.testing.reference.state import PastLevels, State
+from distinv.wire.key_lifetime import archivable_age_us, key_lifetime_us
 
 __all__ = ["OPENING", "Operation", "ReferenceModel", "Result", "all_pages", "build", "plain"]
 
@@ -70,10 +71,17 @@ class _KeyUse(NamedTuple):
     payload: list[Row]
     time_us: int
     result: Result
+    credential: str | None
 
     @property
     def seq(self) -> int:
         return int(self.result.receipt["seq"])
+
+    def is_retried_by(self, operations: Sequence[Operation], credential: str | None) -> bool:
+        """Return whether a command with this key is a retry. The model draws no shared keys."""
+        if credential and self.credential and credential != self.credential:
+            return False
+        return self.payload == _payload(operations)
 
 
 class ReferenceModel:
@@ -98,10 +106,16 @@ class ReferenceModel:
     # --- commands -----------------------------------------------------------------------------
 
     def execute(
-        self, operations: Sequence[Operation], key: str | None = None, actor: str = "till"
+        self,
+        operations: Sequence[Operation],
+        key: str | None = None,
+        actor: str = "till",
+        *,
+        has_credential: bool = False,
     ) -> Result:
         """Apply the operations atomically. Every command gets a new seq, unless it is a retry."""
-        if key in self._keys and self._keys[key].payload == _payload(operations):
+        credential = actor if has_credential else None
+        if key in self._keys and self._keys[key].is_retried_by(operations, credential):
             return self._replay(self._keys[key].result, operations[-1])
         state = self._begin_command(operations, actor)
         try:
@@ -112,6 +126,10 @@ class ReferenceModel:
             error = rejection.error | {"seq": state.seq, "operation": failed_index}
             return Result(error, error)
         state.history[state.seq] = state.effects
+        if state.archived_to != self.state.archived_to:
+            self._keys = {
+                kept: use for kept, use in self._keys.items() if use.seq > state.archived_to
+            }
         self.state = state
         self._report_change()
         self._report_signals()
@@ -120,7 +138,7 @@ class ReferenceModel:
             value = receipt
         result = Result(receipt, value, state.effects.subjects)
         if key is not None:
-            self._keys[key] = _KeyUse(_payload(operations), state.time_us, result)
+            self._keys[key] = _KeyUse(_payload(operations), state.time_us, result, credential)
         return result
 
     def _begin_command(self, operations: Sequence[Operation], actor: str) -> State:
@@ -131,7 +149,8 @@ class ReferenceModel:
         state.effects.time_us = state.time_us
         first_name, _ = operations[0]
         if first_name == "archive":  # No other command needs to know the keys.
-            state.key_seqs = [use.seq for use in self._keys.values()]
+            latest_us = state.time_us - archivable_age_us(state.limits, state.protocol)
+            state.key_seqs = [use.seq for use in self._keys.values() if use.time_us > latest_us]
         return state
 
     def _use_next_seq(self) -> None:
@@ -206,7 +225,7 @@ class ReferenceModel:
         if time_us and not self.state.time_us:
             self._start_clock(time_us)
         self.state.time_us = time_us
-        oldest_us = time_us - self.state.limits.keys_kept_us
+        oldest_us = time_us - key_lifetime_us(self.state.limits, self.state.protocol)
         self._keys = {key: use for key, use in self._keys.items() if use.time_us > oldest_us}
         due = [row for row in self.state.held() if row["expires_at"] <= time_us]
         self.expire(due[:expire_at_most])

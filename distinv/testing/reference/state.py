@@ -24,6 +24,7 @@ from distinv.testing.reference.quantities import (
 from distinv.testing.reference.rejections import Rejection, check_enough, find
 from distinv.testing.reference.rows import Row, matching
 from distinv.testing.reference.timeline import AppliedCounts, Booking, Event, Instant, Occurrence
+from distinv.wire.versions import NEWEST_PROTOCOL
 
 OPEN_STATES = ("held", "committed", "waiting", "open")
 """The states of the reservations and stocktakes that have not ended."""
@@ -142,6 +143,7 @@ class State:
     """The tables of the reference model, with helper methods that several operations use."""
 
     limits: Limits
+    protocol: int = NEWEST_PROTOCOL
     seq: int = 0
     time_us: int = 0
     actor: str = ""
@@ -188,7 +190,7 @@ class State:
     skipped: range = range(0)
     """The seqs that a restore has left out."""
     key_seqs: Sequence[int] = ()
-    """The seqs of the commands whose idempotency keys have not expired."""
+    """The seqs of the commands whose idempotency keys are too recent to be archived."""
     effects: Effects = Factory(Effects)
 
     def copy(self) -> State:

@@ -23,6 +23,7 @@ from distinv import (
     calls,
 )
 from distinv.api.backend import backend_of
+from distinv.config import Limits
 from distinv.errors import AnswerNeeded
 from distinv.files.booking import batches, undo
 
@@ -35,11 +36,16 @@ def now() -> Clock:
 
 
 @pytest.fixture
-def shop(now: Clock, monkeypatch: pytest.MonkeyPatch) -> Iterator[InventoryStore]:
+def limits() -> Limits:
+    return Limits()
+
+
+@pytest.fixture
+def shop(limits: Limits, now: Clock, monkeypatch: pytest.MonkeyPatch) -> Iterator[InventoryStore]:
     """A store with ten each of A, B and C, which imports and undoes two rows per command."""
     monkeypatch.setattr(batches, "BATCH_ROWS", 2)
     monkeypatch.setattr(undo, "BATCH_ROWS", 2)
-    with InventoryStore(clock=now) as store:
+    with InventoryStore(clock=now, limits=limits) as store:
         store.execute([calls.put_item(sku, name=sku.lower()) for sku in "ABC"])
         store.receive(dict.fromkeys("ABC", 10))
         yield store
@@ -320,12 +326,13 @@ def test_reversed_undo_can_be_repeated(shop: InventoryStore, load: Load) -> None
     assert stock(shop) == [10, 10, 10]
 
 
+@pytest.mark.parametrize("limits", [Limits(keys_kept_us=7 * DAY_US)])
 def test_only_the_latest_import_of_an_id_is_undone(
     shop: InventoryStore, load: Load, now: Clock
 ) -> None:
-    load("receive", DELIVERY)
+    load("receive", DELIVERY, import_id="weekly")
     now.now_us += 7 * DAY_US
-    wrong = load("receive", DELIVERY)
+    wrong = load("receive", DELIVERY, import_id="weekly")
     for _ in range(2):
         assert "only its latest" in shop.undo_import(wrong).notes[-1]
         assert stock(shop) == [15, 15, 15]

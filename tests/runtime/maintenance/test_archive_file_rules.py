@@ -8,7 +8,8 @@ import pytest
 from attrs import evolve
 from support.runtime.stopped_server_kit import START_US, Syncs
 
-from distinv import InventoryStore, Limits, Rejected
+from distinv import InventoryStore, Rejected
+from distinv.config import KEYS_KEPT_LEAST_US
 from distinv.runtime.maintenance import ledger_archive
 from distinv.runtime.maintenance.ledger_archive import archive_store, read_ledger
 
@@ -29,8 +30,8 @@ def store(original, tmp_path):
     return shutil.copy(original, tmp_path / "store")
 
 
-def test_history_can_be_archived_as_soon_as_its_keys_have_expired(store, tmp_path, monkeypatch):
-    due_ns = (START_US + Limits().keys_kept_us) * 1_000
+def test_history_can_be_archived_as_soon_as_it_is_seven_days_old(store, tmp_path, monkeypatch):
+    due_ns = (START_US + KEYS_KEPT_LEAST_US) * 1_000
     monkeypatch.setattr(ledger_archive, "time_ns", lambda: due_ns - 1_000)
     with pytest.raises(Rejected, match="Nothing was removed"):
         archive_store(store, 7, tmp_path / "old")

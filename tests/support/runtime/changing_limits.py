@@ -7,13 +7,12 @@ from contextlib import asynccontextmanager
 import anyio
 from attrs import evolve
 
-from distinv.config import Limits
 from distinv.runtime import driver
 from distinv.sharedlog.memory import MemoryLogService
 from distinv.testing import MemoryCluster
 from distinv.testing.cluster import quick
 
-WEEK = Limits().keys_kept_us
+WEEK = 7 * 24 * 3_600 * 1_000_000
 LONG = 13 * WEEK
 BEACON_US = 250_000
 

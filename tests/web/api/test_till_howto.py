@@ -176,6 +176,7 @@ async def test_till_books_each_sale_once_through_an_outage_a_count_and_a_restore
 
     restore(tmp_path / "backup", tmp_path / "new/node-1")
     async with servers(tmp_path / "new", till) as office:
+        await office.limits(keys_kept_us=7 * 86_400_000_000, confirmed=True)
         till.time.skip(days=days_until_restore)
         await office.put_item("BAG")
         has_key = await office.resolve(till.sales[0].key) is not None

@@ -9,6 +9,7 @@ from support.web.asgi_shop import running_page
 from support.web.markup import text_of
 from support.web.tab import Tab
 
+from distinv.api.backend import backend_of
 from distinv.testing import MemoryCluster, jumping_clock
 
 pytestmark = [pytest.mark.anyio, pytest.mark.slow]
@@ -117,3 +118,16 @@ async def test_doubt_with_a_single_answer_is_a_remark(tab, client):
     assert "Questions about this file" not in tab.text
     await tab.press("Book the file")
     assert await mugs(client) == 45
+
+
+async def test_delivery_that_was_booked_a_month_ago_is_asked_about(tab, client, monkeypatch):
+    delivery = "sku,quantity\nMUG,10\n"
+    await tab.upload(delivery, "receive")
+    await tab.press("Book the file")
+    backend = type(backend_of(client))
+    clock_us = backend.clock_us
+    monkeypatch.setattr(backend, "clock_us", lambda self: clock_us(self) + 30 * 86_400_000_000)
+    assert "Should this file be booked again?" in await tab.upload(delivery, "receive")
+    await choose(tab, "as a new file")
+    await tab.press("Book the file")
+    assert await mugs(client) == 60

@@ -21,6 +21,7 @@ from distinv.testing.reference.operations import LevelKey
 from distinv.wire.batch import (
     CloseSession,
     ClusterSettings,
+    CredentialCommand,
     OpenCommand,
     PluginSwitch,
     Revocation,
@@ -116,6 +117,7 @@ class LogModel(ReferenceModel):
                 self._close(self.sessions[command.session])
             elif isinstance(command, ClusterSettings):
                 self.protocol = max(self.protocol, command.protocol)
+                self.state.protocol = self.protocol
             elif isinstance(command, PluginSwitch):
                 self.switches.append(command)
             elif isinstance(command, Revocation):
@@ -127,6 +129,7 @@ class LogModel(ReferenceModel):
     def on_restore(self, skip: SkippedRange) -> None:
         """Update the model after `distinv restore` has created a new cluster from this state."""
         self.protocol = NEWEST_PROTOCOL
+        self.state.protocol = self.protocol
         self.state.skipped = range(self.state.seq + 1, skip.seq + 1)
         self.skip(seq=skip.seq, reservations=skip.reservation, counts=skip.count)
 
@@ -157,7 +160,11 @@ class LogModel(ReferenceModel):
             return
         assert command.command in self.sent, "the log contains a command that no client sent"
         before = self.state
-        self.outcomes[key] = self.execute(*self.sent[command.command], actor=session.name)
+        self.outcomes[key] = self.execute(
+            *self.sent[command.command],
+            actor=session.name,
+            has_credential=isinstance(command, CredentialCommand),
+        )
         self.position = max(self.position, (self.state.seq, 0))
         self._note_changes()
         if self.state.archived_to != before.archived_to:
