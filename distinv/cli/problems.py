@@ -116,6 +116,11 @@ def _own_templates() -> dict[str, str]:
         Reason.NOT_A_SALE.template: (
             "Seq {} is not a sale, so it cannot be reversed with --location or --no-restock."
         ),
+        Reason.COUNT_UNCERTAIN.template: (
+            "Stocktake {} has uncertain lines ({}), whose stock may have moved between the parts "
+            "of their count: {}. Count each again with `distinv count record`, or say where the "
+            "goods moved with --side SKU=counted or --side SKU=uncounted."
+        ),
         Reason.COUNT_OUTDATED.template: (
             "The stocktake would remove {} of {!r} at {!r}, but only {} are on hand, because more "
             "has left since the count than was counted. Count it again, or remove its line with "

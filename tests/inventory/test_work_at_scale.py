@@ -139,6 +139,7 @@ def operation_cases(shop: PreparedStore) -> dict[str, BaseOperation]:
         "remove from count": c.RemoveFromCount(count, ("MUG",)),
         "apply count": c.ApplyCount(count),
         "apply count and release": c.ApplyCount(shop.short_count, release_held=True),
+        "apply count with sides": c.ApplyCountWithSides(count, True, None, ("MUG",), ()),
         "apply unchanged count": c.ApplyCountIfUnchanged(count, True, shop.open_count_version),
         "discard count": c.DiscardCount(count),
     }

@@ -15,7 +15,6 @@ from distinv.inventory.protocol import commands as c
 from distinv.inventory.protocol.declarations import OPERATION_SINCE
 from distinv.testing import MemoryCluster, jumping_clock
 from distinv.web import make_app
-from distinv.wire.versions import Since
 
 FIVE = {"MUG": 5}
 TWENTY = {"MUG": 20}
@@ -43,12 +42,12 @@ class Sheet(NamedTuple):
     uses_time: bool
 
 
-def by_stocktake(opening=None, recording=None, applying=None, *, is_reviewed=False):
+def by_stocktake(opening=None, recording=None, applying=None, *, is_reviewed=False, sides=None):
     def enter(shop):
         count = shop.open_count(**opening or {})
         shop.record_count(count, TWENTY, **recording or {})
         version = shop.get_count(count).version if is_reviewed else None
-        shop.apply_count(count, if_version=version, **applying or {})
+        shop.apply_count(count, if_version=version, sides=sides, **applying or {})
 
     return enter
 
@@ -71,6 +70,11 @@ SHEETS = [
     Sheet(c.ApplyCount, by_stocktake(applying=MORNING), uses_time=False),
     Sheet(
         c.ApplyCountIfUnchanged, by_stocktake(applying=MORNING, is_reviewed=True), uses_time=False
+    ),
+    Sheet(
+        c.ApplyCountWithSides,
+        by_stocktake(recording=MORNING, sides={"MUG": "counted"}),
+        uses_time=True,
     ),
     Sheet(c.SetOnHand, by_setting("count"), uses_time=True),
     Sheet(c.SetOnHand, by_setting("stocktake"), uses_time=False),
@@ -126,20 +130,6 @@ def test_remedy_for_an_unused_time_gives_the_right_stock(shop, sheet):
     shop.reverse(shop.seq)
     by_stocktake(recording=MORNING)(shop)
     assert shop.mugs == 15
-
-
-@pytest.mark.parametrize("hours", [(8, 14), (14, 8)])
-@pytest.mark.parametrize("has_rule", [True, False])
-@pytest.mark.parametrize("sold_at", [12, 16])
-def test_sale_between_two_shelves_warns(shop, hours, has_rule, sold_at, caplog, monkeypatch):
-    if not has_rule:
-        monkeypatch.setattr(Since, "EARLIEST_SHELF", 99)
-    shop.at(sold_at).purchase(FIVE)
-    count = shop.at(20).open_count()
-    for counted_at in hours:
-        (line,) = shop.record_count(count, {"MUG": 10}, add=True, occurred_at=hour(counted_at))
-    assert line.counted == 20
-    assert len(caplog.messages) == (sold_at == 12)
 
 
 @pytest.mark.slow

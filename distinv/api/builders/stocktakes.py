@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Literal, Unpack
 
 from distinv.api.arguments import exact_int, flag, id_of, metadata_of, names_of, rows_of, text
@@ -57,16 +57,16 @@ def record_count(
     receipt. With a key, a watch shows the first line of each split with the reason "split sheet"
     and a fingerprint.
 
-    With `add`, an earlier shelf does not change the line's time if the stock at the shelf's time is
-    unknown or superseded. A warning is logged if the item moved between two shelves, unless they
-    were counted in order within five minutes.
+    With `add`, a line becomes `uncertain` if its stock moved between two of its parts; see
+    `apply_count`. Parts of 0 at the start of a line are ignored, unless goods have arrived since.
+    An earlier part does not change the line's time if the stock then is unknown or superseded.
 
     Args:
         count: The stocktake or its id.
         lines: Counted quantities, which may be 0, as a mapping from SKU to quantity, a `Line`, or a
             sequence of lines. The lines must not specify a location.
         add: Add to the quantities recorded so far, for a SKU that is on several shelves. The
-            line has the time of its earliest shelf.
+            line has the time of its earliest shelf with units.
         **options: See `CommandOptions`.
 
     Returns:
@@ -110,6 +110,7 @@ def apply_count(
     *,
     on_shortage: Literal["reject", "release_held"] = "reject",
     if_version: int | None = None,
+    sides: Mapping[str, Literal["counted", "uncounted"]] | None = None,
     **options: Unpack[CommandOptions],
 ) -> Call[Receipt]:
     """Finish a stocktake, and correct the stock by the differences that it found.
@@ -126,6 +127,10 @@ def apply_count(
             rest are covered.
         if_version: Apply the stocktake only if it has this version. Pass the `version` that
             `get_count` returned, to apply exactly the lines that you have reviewed.
+        sides: For the SKU of each `uncertain` line, where the goods left or arrived between its
+            parts. "counted" means on shelves that had already been counted, so the sum lacks the
+            movement. "uncounted" means on shelves that were counted afterwards, so the sum includes
+            it. If both happened, record a new total instead. Requires servers of 2.0.
         **options: See `CommandOptions`.
 
     Returns:
@@ -137,6 +142,8 @@ def apply_count(
         CountBelowCommitted: Too few units would remain for the committed reservations.
         StaleVersion: The stocktake's version differs from `if_version`, or an item's unit or scale
             has changed since it was counted.
+        Rejected: A line is `uncertain`, and `sides` lacks it. The `reason` is "count_uncertain".
+        NotFound: The stocktake has no line for a SKU in `sides`.
         UnknownItem: An item has been deleted since it was counted.
         UnknownLocation: The stocktake's location has been deleted.
         UnknownCount: The stocktake does not exist.
@@ -148,9 +155,32 @@ def apply_count(
         )
     number, release_held, about = id_of(count), on_shortage == "release_held", metadata_of(options)
     operation: commands.Operation = commands.ApplyCount(number, release_held, about)
-    if (version := exact_int(if_version)) is not None:
+    version = exact_int(if_version)
+    if sides:
+        counted, uncounted = _skus_by_side(sides)
+        operation = commands.ApplyCountWithSides(
+            number, release_held, version, counted, uncounted, about
+        )
+    elif version is not None:
         operation = commands.ApplyCountIfUnchanged(number, release_held, version, about)
     return call_of(operation, options, receipt_of)
+
+
+def _skus_by_side(sides: object) -> tuple[tuple[str, ...], tuple[str, ...]]:
+    """Return the SKUs of the counted and the uncounted side, sorted so that a retry is equal."""
+    if not isinstance(sides, Mapping):
+        raise InvalidRequest(f"sides must be a mapping from SKU to side, not {sides!r:.60}.")
+    counted, uncounted = [], []
+    for sku, side in sides.items():
+        if side == "counted":
+            counted.append(text(sku))
+        elif side == "uncounted":
+            uncounted.append(text(sku))
+        else:
+            raise InvalidRequest(
+                f"The side of {sku!r:.60} must be 'counted' or 'uncounted', not {side!r:.60}."
+            )
+    return tuple(sorted(counted, key=str)), tuple(sorted(uncounted, key=str))
 
 
 def discard_count(count: int | Count, **options: Unpack[CommandOptions]) -> Call[Receipt]:

@@ -20,9 +20,7 @@ from distinv.api.warnings.delivery import collector, warn_caller
 from distinv.config import SECOND
 from distinv.errors import DistinvError
 from distinv.inventory.protocol.commands import (
-    AddToCount,
-    ApplyCount,
-    ApplyCountIfUnchanged,
+    AnyApplyCount,
     Kind,
     Operation,
     SetOnHand,
@@ -34,8 +32,6 @@ from distinv.model import LedgerEntry, datetime_of
 
 _TRANSIT_US = SECOND
 """A time that is less than this before its command just means "now"."""
-_ONE_VISIT_US = 300 * SECOND
-"""The scans of an item within this time are one count, so they need no look at the ledger."""
 _PAGES_MAX = 20
 """The ledger pages to read before warning without proof, because the caller is waiting."""
 _TIMEOUT_SECONDS = 0.25
@@ -60,10 +56,6 @@ _OVERWRITTEN = (
     "set_on_hand did not use occurred_at, because its reason is not 'count', and {sku!a} may have "
     "moved since that time. If the quantity dates from that time, the stock is now wrong: reverse "
     "the command, and repeat it with the reason 'count'."
-)
-_ADDED = (
-    "The shelves of {sku!a} were counted at different times, and its stock may have moved in "
-    "between. A line has only one time, so its variance can be wrong: count all its shelves again."
 )
 _UNCHECKED = (
     "So many calls have an unused occurred_at that the rest of this minute's are not checked. A "
@@ -107,19 +99,16 @@ async def warn_of_unused_times(
     """Warn about an accepted command whose stated times were not used. This never raises."""
     kinds = {operation.kind for operation in operations}
     back_dated: list[tuple[SetOnHand, _Period]] = []
-    added: dict[tuple[str, str], _Period] = {}
     for operation in operations:
         stated_us = operation.about.occurred
         if type(stated_us) is not int:
             continue
         stated_us = max(0, min(stated_us, accepted.time_us))
         is_back_dated = accepted.time_us - stated_us >= _TRANSIT_US
-        if isinstance(operation, AddToCount):
-            added |= _between_shelves(operation, stated_us, accepted)
-        elif isinstance(operation, SetOnHand):
+        if isinstance(operation, SetOnHand):
             if is_back_dated and operation.about.reason != COUNT:
                 back_dated.append((operation, _Period(stated_us, accepted.time_us)))
-        elif isinstance(operation, ApplyCount | ApplyCountIfUnchanged) and is_back_dated:
+        elif isinstance(operation, AnyApplyCount) and is_back_dated:
             await _check_applied(backend, operation.count, stated_us, accepted)
         elif operation.kind == Kind.OPEN_COUNT and Kind.RECORD_COUNT not in kinds:
             warn_caller(
@@ -127,7 +116,6 @@ async def warn_of_unused_times(
             )  # The lines come later, so nothing shows yet whether the time matters.
     overwritten = await _overwritten(backend, back_dated, accepted)
     await _warn_if_moved(backend, overwritten, accepted, _OVERWRITTEN)
-    await _warn_if_moved(backend, added, accepted, _ADDED)
 
 
 async def _overwritten(
@@ -160,25 +148,6 @@ async def _was_count(backend: Backend, operation: SetOnHand, accepted: Accepted)
     except DistinvError:
         return False
     return all(entry.reason != reason for entry in entries)
-
-
-def _between_shelves(operation: AddToCount, stated_us: int, accepted: Accepted) -> _Periods:
-    """Return the period between each added shelf and the shelves that its line had before.
-
-    If the added shelf has given its time to a line, the outcome also lists the former line.
-    """
-    skus = {line.sku for line in operation.lines}
-    periods = {}
-    for stocktake in accepted.counts:
-        for line in stocktake.lines:
-            if stocktake.id != operation.count or line.sku not in skus:
-                continue
-            level = line.sku, stocktake.location
-            if stated_us < line.time_us:
-                periods[level] = _Period(stated_us, line.time_us)
-            elif stated_us - line.time_us >= _ONE_VISIT_US:
-                periods[level] = _Period(line.time_us, stated_us)
-    return periods
 
 
 async def _check_applied(backend: Backend, count: int, stated_us: int, accepted: Accepted) -> None:

@@ -25,7 +25,16 @@ if TYPE_CHECKING:
     from distinv.model import Count
 
 _COLUMNS = ("id", "location", "state", "created_at", "reference", "version")
-_LINE_COLUMNS = ("sku", "expected", "counted", "variance", "superseded")
+_LINE_COLUMNS = (
+    "sku",
+    "expected",
+    "counted",
+    "variance",
+    "superseded",
+    "uncertain",
+    "left_between",
+    "arrived_between",
+)
 
 
 def add_to(commands: Commands) -> None:
@@ -122,6 +131,15 @@ def add_to(commands: Commands) -> None:
     applied.add_argument(
         "--if-version", type=whole, help="require the stocktake to have this version"
     )
+    applied.add_argument(
+        "--side",
+        dest="sides",
+        metavar="SKU=SIDE",
+        type=_sku_and_side,
+        action="append",
+        help="for an uncertain line, whether the goods moved on shelves that were already "
+        "'counted' or still 'uncounted'; repeat it for each such line",
+    )
     add_metadata(applied)
     discarded = add_command(
         steps, "discard", sends("discard_count"), "close a stocktake without changing the stock"
@@ -132,6 +150,13 @@ def add_to(commands: Commands) -> None:
 
 def _add_id(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("count", metavar="ID", type=count, help="stocktake id")
+
+
+def _sku_and_side(text: str) -> tuple[str, str]:
+    sku, _, side = text.rpartition("=")
+    if not sku:
+        raise argparse.ArgumentTypeError(f"expected SKU=counted or SKU=uncounted, not {text!r}")
+    return sku, side
 
 
 def _show_opened(options: argparse.Namespace, opened: Count) -> int:
@@ -163,8 +188,9 @@ def _import(options: argparse.Namespace) -> int:
 
 def _apply(options: argparse.Namespace) -> int:
     on_shortage = "release_held" if options.release_held else "reject"
+    sides = dict(options.sides or ())
     try:
-        receipt = call(options, "apply_count", on_shortage=on_shortage)
+        receipt = call(options, "apply_count", sides=sides, on_shortage=on_shortage)
     except InsufficientStock as rejection:
         if rejection.reason != "count_outdated":
             rejection.add_note(

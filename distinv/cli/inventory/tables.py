@@ -38,7 +38,18 @@ _RESERVATION_COLUMNS = (
     "actor",
     "version",
 )
-_OPTIONAL_COLUMNS = frozenset({"waiting", "shortfall", "superseded", "barcodes", "occurred_at"})
+_OPTIONAL_COLUMNS = frozenset(
+    {
+        "waiting",
+        "shortfall",
+        "superseded",
+        "barcodes",
+        "occurred_at",
+        "uncertain",
+        "left_between",
+        "arrived_between",
+    }
+)
 """Columns that `show` prints only if a row has a value for them."""
 _OPEN_STATES = ("held", "committed", "waiting")
 

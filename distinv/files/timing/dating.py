@@ -135,11 +135,14 @@ def _instant_of(text: str, choice: Choice, zone_on: Callable[[date], tzinfo | No
 
 
 def _at_earliest_shelves(column: TimeColumn, choice: Choice) -> Iterator[Row]:
-    """Yield a sheet's rows, each at the earliest time of its level, as `add=True` would have it.
+    """Yield a sheet's rows, each at the earliest time of its level.
 
     An item's shelves are added up to one count, which has one time. With the earliest, a sale
-    between two shelves leaves the stock too low rather than too high.
+    between two shelves leaves the stock too low rather than too high. A stocktake asks about such a
+    sale instead, so its rows keep any time of their own.
     """
+    keeps_times = column.table.kind == "count"
+    column.table.has_dated_parts = keeps_times
     earliest: dict[tuple[str, str], datetime] = {}
     for row in _with_times(column, choice):
         counted_at = row.values.get("occurred_at")
@@ -149,7 +152,9 @@ def _at_earliest_shelves(column: TimeColumn, choice: Choice) -> Iterator[Row]:
     has_several_times = False
     for row in _with_times(column, choice):
         counted_at = earliest.get(_level_of(row))
-        if counted_at is not None:
+        if counted_at is not None and keeps_times:
+            row.values.setdefault("occurred_at", counted_at)
+        elif counted_at is not None:
             has_several_times |= row.values.get("occurred_at") != counted_at
             row.values["occurred_at"] = counted_at
         yield row

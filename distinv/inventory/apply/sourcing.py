@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from distinv.inventory.apply.holds import create
-from distinv.inventory.apply.late import MovementRecorder, late_time
-from distinv.inventory.apply.timeline import Timeline
+from distinv.inventory.apply.late import MovementRecorder
+from distinv.inventory.apply.timeline import Timeline, late_time
 from distinv.inventory.apply.transaction import (
     OperationRejected,
     Transaction,

@@ -27,8 +27,8 @@ from distinv.inventory.apply.transaction import (
 from distinv.inventory.apply.units import check_counted_unit, has_same_unit
 from distinv.inventory.protocol.commands import (
     AddToCount,
+    AnyApplyCount,
     ApplyCount,
-    ApplyCountIfUnchanged,
     RecordCount,
 )
 from distinv.inventory.protocol.outcomes import (
@@ -52,12 +52,12 @@ def record_lines(
     transaction: Transaction,
     operation: RecordCount | AddToCount,
     new_line: Callable[[LevelCell, int], CountLineRow],
-    date_sum: Callable[[LevelCell, CountLineRow], CountLineRow] = lambda cell, line: line,
+    date_sum: Callable[[LevelCell, CountLineRow, int], CountLineRow] | None = None,
 ) -> None:
     """Put counted quantities into a stocktake.
 
     `new_line` compares a quantity with its level. `date_sum` may give another time to a line after
-    a shelf has been added to it.
+    a shelf with the given quantity has been added to it.
     """
     row = stocktake_rows.find_open(transaction, operation.count)
     counted: dict[str, int] = {}
@@ -71,7 +71,7 @@ def record_lines(
         cell = transaction.tables.level(sku, row.location)
         if isinstance(operation, AddToCount) and sku in old_lines:
             summed = _with_units_added(transaction, old_lines[sku], cell, quantity)
-            new_lines[sku] = date_sum(cell, summed)
+            new_lines[sku] = date_sum(cell, summed, quantity) if date_sum else summed
         else:
             new_lines[sku] = new_line(cell, quantity)
     lines = old_lines | new_lines
@@ -87,11 +87,7 @@ def record_lines(
 def _with_units_added(
     transaction: Transaction, line: CountLineRow, cell: LevelCell, quantity: int
 ) -> CountLineRow:
-    """Add the units on another shelf to a line.
-
-    The line keeps the expected quantity of the first shelf. If a unit was sold from the second
-    shelf in between, the stock therefore ends too low rather than too high.
-    """
+    """Add the units on another shelf to a line, which keeps its time and expected quantity."""
     check_counted_unit(line, cell.item)
     if line.superseded:
         raise OperationRejected(Reason.LINE_SUPERSEDED, line.sku)
@@ -103,13 +99,12 @@ def _with_units_added(
 # --- applying ---------------------------------------------------------------------------------
 
 
-def find_reviewed(
-    transaction: Transaction, operation: ApplyCount | ApplyCountIfUnchanged
-) -> CountRow:
+def find_reviewed(transaction: Transaction, operation: AnyApplyCount) -> CountRow:
     """Return the stocktake to apply. Reject the command if it has changed since its review."""
     row = stocktake_rows.find_open(transaction, operation.count)
-    if isinstance(operation, ApplyCountIfUnchanged) and operation.if_version != row.version:
-        values = row.id, row.version, operation.if_version
+    reviewed = None if isinstance(operation, ApplyCount) else operation.if_version
+    if reviewed is not None and reviewed != row.version:
+        values = row.id, row.version, reviewed
         raise OperationRejected(Reason.COUNT_VERSION, *values, detail=CurrentVersion(row.version))
     return row
 
@@ -141,7 +136,7 @@ def check_not_outdated(variances: Variances) -> None:
 
 
 def free_missing_units(
-    transaction: Transaction, operation: ApplyCount | ApplyCountIfUnchanged, variances: Variances
+    transaction: Transaction, operation: AnyApplyCount, variances: Variances
 ) -> None:
     """Make sure that no reservation holds units that the stocktake removes, or reject the command.
 

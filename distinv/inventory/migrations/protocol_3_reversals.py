@@ -13,7 +13,7 @@ from functools import partial
 from typing import NamedTuple
 
 from distinv.inventory.apply.amounts import Amounts, added, amounts_of, lines_of
-from distinv.inventory.apply.late import MovementRecorder, late_time
+from distinv.inventory.apply.late import MovementRecorder
 from distinv.inventory.apply.reversal_steps import (
     Deltas,
     check_stock,
@@ -25,6 +25,7 @@ from distinv.inventory.apply.reversal_steps import (
     store_partial,
     store_whole,
 )
+from distinv.inventory.apply.timeline import late_time
 from distinv.inventory.apply.transaction import OperationRejected, Transaction, on_hand_shifts
 from distinv.inventory.apply.units import check_reversible
 from distinv.inventory.migrations.protocol_3_counts import withdraw_counts
@@ -39,7 +40,7 @@ from distinv.inventory.protocol.history import (
     is_sale,
 )
 from distinv.inventory.protocol.level_key import LevelKey
-from distinv.inventory.protocol.outcomes import CountLineRow
+from distinv.inventory.protocol.outcomes import CountLineRow, PartTime
 from distinv.inventory.protocol.rejections import Reason
 from distinv.inventory.state.horizon import NEVER
 from distinv.wire.versions import Since
@@ -138,10 +139,10 @@ class _MistakeTime(NamedTuple):
     is_stocktake: bool = False
     """Whether the movement is the variance of a stocktake that was applied at `seq`."""
 
-    def precedes(self, count: LastCount | CountLineRow) -> bool:
+    def precedes(self, count: LastCount | CountLineRow | PartTime) -> bool:
         """Return whether an applied count, or a line of an open stocktake, came later."""
         if self.is_stocktake:
-            if isinstance(count, CountLineRow):
+            if not isinstance(count, LastCount):
                 return True  # The stocktake has superseded all lines that came before it.
             return self.seq < count.applied_seq
         if self.seq < count.seq:

@@ -15,7 +15,12 @@ from msgspec.structs import astuple
 from distinv.errors import StoreDamaged
 from distinv.inventory.database.table import Row, Table
 from distinv.inventory.migrations.protocol_2 import PROTOCOL_2_FIELDS, in_protocol_2
-from distinv.inventory.protocol.outcomes import CountRow, ReservationRow, without_empty_memo
+from distinv.inventory.protocol.outcomes import (
+    CountRow,
+    ReservationRow,
+    without_empty_memo,
+    without_empty_parts,
+)
 from distinv.inventory.protocol.rejections import Reason
 from distinv.inventory.state.horizon import NO_HORIZON
 
@@ -36,7 +41,7 @@ def encode_row(row: ReservationRow | CountRow) -> bytes:
     """
     if isinstance(row, CountRow):
         is_new = any(line.seq or line.superseded for line in row.lines)
-        return _encode(row if is_new else in_protocol_2(row))
+        return _encode(without_empty_parts(row) if is_new else in_protocol_2(row))
     if row.fulfilled or row.at_most is not None or row.memo:
         return _encode(without_empty_memo(row))
     return _encode((row.__struct_config__.tag, *astuple(row)[: PROTOCOL_2_FIELDS[ReservationRow]]))

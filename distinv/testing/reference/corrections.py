@@ -10,11 +10,12 @@ from collections.abc import Sequence
 
 from distinv.testing.reference import allowances
 from distinv.testing.reference.counting import enter_in_ledger
+from distinv.testing.reference.history import readable
 from distinv.testing.reference.quantities import LevelKey, Part, negated
 from distinv.testing.reference.rejections import Rejection
 from distinv.testing.reference.reversal_plan import Reversal
 from distinv.testing.reference.rows import matching
-from distinv.testing.reference.shelf import outcome, readable, settle
+from distinv.testing.reference.shelf import outcome, settle
 from distinv.testing.reference.shortfalls import cover, cover_or_check
 from distinv.testing.reference.state import State
 from distinv.testing.reference.timeline import Correction, Event, Instant

@@ -8,10 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from distinv.testing.reference.parts import measured, with_parts
 from distinv.testing.reference.quantities import LevelKey, Quantities
 from distinv.testing.reference.rows import Row, matching
 from distinv.testing.reference.state import NominalUnits, State
-from distinv.testing.reference.timeline import NOW, Event, Instant, Occurrence
+from distinv.testing.reference.timeline import NOW, Event, Instant, LineParts, Occurrence
 
 _LATE_AFTER_US = 5 * 60 * 1_000_000
 """A younger request always changes `on_hand`, so that a slow clock cannot hide a sale."""
@@ -108,7 +109,16 @@ def book(state: State, deltas: Quantities) -> None:
             return expecting(line, actual[key])
         return line
 
-    revise_open_lines(state, expect_movement)
+    def revise_parts(key: LevelKey, _: Row, parts: LineParts) -> LineParts:
+        if (
+            key in actual
+            and movement.precedes(parts.last)
+            and not movement.precedes(parts.earliest)
+        ):
+            return measured(state, key, parts)
+        return parts
+
+    revise_open_lines(state, expect_movement, revise_parts)
 
 
 def enter_in_ledger(state: State, deltas: Quantities, actual: Quantities) -> None:
@@ -140,6 +150,9 @@ def count_line(sku: str, counted: int, expected: int) -> Row:
         "expected": expected,
         "variance": counted - expected,
         "superseded": False,
+        "uncertain": False,
+        "left_between": 0,
+        "arrived_between": 0,
     }
 
 
@@ -156,10 +169,14 @@ def superseded(line: Row) -> Row:
 def revise_open_lines(
     state: State,
     revise: Callable[[LevelKey, Row, Occurrence], Row],
+    revise_parts: Callable[[LevelKey, Row, LineParts], LineParts] = lambda key, line, parts: parts,
     *,
     with_superseded: bool = False,
 ) -> None:
-    """Replace each line of the open stocktakes by `revise(level, line, when it was counted)`."""
+    """Replace each line of the open stocktakes by `revise(level, line, when it was counted)`.
+
+    `revise_parts` gets the former line and its parts, if the new line is not superseded.
+    """
     for stocktake in state.open_rows("counts"):
         lines = stocktake["lines"]
         if not with_superseded:
@@ -169,7 +186,11 @@ def revise_open_lines(
             key = line["sku"], stocktake["location"]
             recording = state.recordings[stocktake["id"], line["sku"]]
             revised = revise(key, line, recording.occurrence)
-            if revised != line:
+            parts = recording.parts
+            if parts is not None and not revised["superseded"]:
+                parts = revise_parts(key, line, parts)
+            revised = with_parts(state, stocktake["id"], revised, parts)
+            if revised != line or parts != recording.parts:
                 changed.append(revised)
         if changed:
             put_lines(state, stocktake, changed)

@@ -12,11 +12,12 @@ limit on the length of a history is not modelled.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from enum import Enum, auto
 from math import inf
 from typing import NamedTuple
 
 from distinv.testing.reference.counting import count_line, expecting, revise_open_lines, superseded
+from distinv.testing.reference.history import Seen, happened_after, has_seen, readable
+from distinv.testing.reference.parts import is_between, measured
 from distinv.testing.reference.quantities import LevelKey
 from distinv.testing.reference.rejections import Rejection
 from distinv.testing.reference.rows import Row
@@ -24,10 +25,10 @@ from distinv.testing.reference.state import State
 from distinv.testing.reference.timeline import (
     AppliedCount,
     AppliedCounts,
-    Booking,
     Count,
     Event,
     Instant,
+    LineParts,
     Occurrence,
 )
 
@@ -54,14 +55,6 @@ class _Base(NamedTuple):
     """The events that were entered since, including the new ones."""
 
 
-class _Seen(Enum):
-    """Whether a count already contains an event."""
-
-    YES = auto()
-    NO = auto()
-    UNCERTAIN = auto()
-
-
 # --- the rule ---------------------------------------------------------------------------------
 
 
@@ -77,10 +70,10 @@ def on_shelf(state: State, key: LevelKey, new: Sequence[Event]) -> int | None:
     count = _latest_valid_count(events)
     net = count.quantity if count else 0
     for event in events:
-        seen = _has_seen(state, key, count, event)
-        if seen is _Seen.YES:
+        seen = has_seen(state, key, count, event)
+        if seen is Seen.YES:
             continue
-        if seen is _Seen.UNCERTAIN:
+        if seen is Seen.UNCERTAIN:
             return None
         if event.is_overwrite or event.undoes_overwrite:
             return None  # A plain `set_on_hand` is neither a count nor a movement.
@@ -113,65 +106,21 @@ def _withdrawn_seqs(events: Sequence[Event]) -> set[int]:
     return seqs
 
 
-def _has_seen(state: State, key: LevelKey, count: Count | None, event: Event) -> _Seen:
-    """Return whether a count contains an event, which must then not be added to it."""
-    if event.count is not None:
-        return _Seen.YES  # Another count moves no goods, so there is nothing to add.
-    if count is None:
-        return _Seen.NO
-    # The event may have several possible instants, and the count's command may have counted the
-    # level in several operations. The answer is certain only if all combinations agree.
-    steps = state.count_steps.get((key, count.seq), [-1])
-    answers = {_is_before(instant, count, step) for instant in event.instants for step in steps}
-    if len(answers) > 1:
-        return _Seen.UNCERTAIN
-    if False in answers:
-        return _Seen.NO
-    return _Seen.YES
-
-
-def _is_before(instant: Instant, count: Count, step: int) -> bool:
-    """Return whether an instant precedes a count that the operation at `step` entered."""
-    if (instant.time_us, instant.seq) == count.when and instant.count_step < count.step:
-        return True  # This is the instant of an earlier count in the same command.
-    was_entered_before = (instant.seq, instant.step) < (count.seq, step)
-    if was_entered_before:
-        return instant.time_us <= count.time_us
-    # A movement that was entered after the count precedes it only if it can be late.
-    return instant.is_late and instant.time_us < count.time_us
-
-
 def _events_after(
     state: State, key: LevelKey, count: Count | None, events: Sequence[Event]
 ) -> list[Event]:
     """Return the events that a count does not contain, or reject if that is uncertain."""
     later = []
     for event in events:
-        seen = _has_seen(state, key, count, event)
-        if seen is _Seen.UNCERTAIN:
+        seen = has_seen(state, key, count, event)
+        if seen is Seen.UNCERTAIN:
             raise Rejection("rejected")
-        if seen is _Seen.NO:
+        if seen is Seen.NO:
             later.append(event)
     return later
 
 
 # --- the history that the store can read ------------------------------------------------------
-
-
-def readable(state: State, event: Event) -> Event:
-    """Return an event as the store knows it.
-
-    A correction has the time of its mistake. Once the mistake is archived, the store knows only
-    that it happened between the beginning of time and the entry of the correction.
-    """
-    for correction in event.corrects:
-        if correction.mistake_seq > state.archived_to:
-            continue
-        if correction.has_counts:
-            raise Rejection("rejected")  # The store cannot tell which counts were withdrawn.
-        beginning = Instant(time_us=0, seq=0, step=0, is_late=True)
-        return Event(event.delta, (beginning, correction.entered))
-    return event
 
 
 def _find_base(state: State, key: LevelKey, new: Sequence[Event]) -> _Base:
@@ -187,7 +136,7 @@ def _find_base(state: State, key: LevelKey, new: Sequence[Event]) -> _Base:
     counts = state.applied_counts.get(key, ())
     while not _is_still_valid(state, key, last_of(counts), events):
         latest = _latest_valid_count(events)
-        if latest is not None and _happened_after(state, latest, unread):
+        if latest is not None and happened_after(state, latest, unread):
             return _Base(latest.quantity, _only(latest), events)
         if not unread:
             return _Base(net, (), events)  # The level has no valid count at all.
@@ -200,16 +149,6 @@ def _find_base(state: State, key: LevelKey, new: Sequence[Event]) -> _Base:
         if any(event.count for event in booked):
             counts = booking.counts_before
     return _Base(net, counts, events)
-
-
-def _happened_after(state: State, count: Count, bookings: Sequence[Booking]) -> bool:
-    """Return whether the store can be sure that these bookings were all entered before a count."""
-    if not bookings:
-        return True
-    newest = bookings[-1].time_us, bookings[-1].seq
-    # An archived booking is only known to be no newer than the end of the archive.
-    end_of_archive = state.archived_to_us, state.archived_to
-    return max(newest, end_of_archive) < count.when
 
 
 def _is_still_valid(
@@ -319,7 +258,14 @@ def settle(state: State, outcomes: Mapping[LevelKey, Outcome]) -> None:
             return line
         return _revised_line(state, key, line, occurrence, outcomes[key])
 
-    revise_open_lines(state, revise, with_superseded=True)
+    def revise_parts(key: LevelKey, line: Row, parts: LineParts) -> LineParts:
+        if key not in outcomes:
+            return parts
+        if line["superseded"] or is_between(state, key, parts, outcomes[key].events):
+            return measured(state, key, parts)
+        return parts
+
+    revise_open_lines(state, revise, revise_parts, with_superseded=True)
 
 
 def _revised_line(

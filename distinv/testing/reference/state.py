@@ -23,7 +23,14 @@ from distinv.testing.reference.quantities import (
 )
 from distinv.testing.reference.rejections import Rejection, check_enough, find
 from distinv.testing.reference.rows import Row, matching
-from distinv.testing.reference.timeline import AppliedCounts, Booking, Event, Instant, Occurrence
+from distinv.testing.reference.timeline import (
+    AppliedCounts,
+    Booking,
+    Event,
+    Instant,
+    LineParts,
+    Occurrence,
+)
 from distinv.wire.versions import NEWEST_PROTOCOL
 
 OPEN_STATES = ("held", "committed", "waiting", "open")
@@ -50,6 +57,7 @@ class Recording(NamedTuple):
 
     unit: Unit
     occurrence: Occurrence
+    parts: LineParts | None = None
 
 
 class Signals(NamedTuple):

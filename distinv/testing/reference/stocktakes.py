@@ -7,7 +7,7 @@ line is *superseded* once a newer figure for its level exists, and then changes 
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from distinv.model import MAIN, Line
 from distinv.testing.reference.counting import (
@@ -19,6 +19,7 @@ from distinv.testing.reference.counting import (
     put_lines,
 )
 from distinv.testing.reference.declarations import Draw, command, query
+from distinv.testing.reference.parts import measured, unknown, with_parts
 from distinv.testing.reference.quantities import (
     LevelKey,
     Lines,
@@ -34,6 +35,8 @@ from distinv.testing.reference.shelf import Outcome, applied, compared, settle
 from distinv.testing.reference.shortfalls import cover, missing_by_count
 from distinv.testing.reference.state import Recording, State
 from distinv.testing.reference.stock import list_levels
+from distinv.testing.reference.timeline import LineParts, Occurrence
+from distinv.wire.versions import Since
 
 
 def _draw_count(draw: Draw, state: State) -> Row:
@@ -77,7 +80,10 @@ def record_count(state: State, count: int, lines: Lines, add: bool = False) -> l
         state.check_known([(sku, location)])
         if add and sku in old_lines:
             summed = _add_to_line(state, count, old_lines[sku], counted)
-            new_lines.append(_at_earliest_shelf(state, count, (sku, location), summed))
+            if state.protocol >= Since.COUNT_PARTS:
+                new_lines.append(_with_part(state, count, (sku, location), summed, counted))
+            else:
+                new_lines.append(_at_earliest_shelf(state, count, (sku, location), summed))
         else:
             new_lines.append(_record_line(state, count, (sku, location), counted))
     for line in new_lines:
@@ -94,8 +100,78 @@ def _add_to_line(state: State, count: int, line: Row, more: int) -> Row:
     return line | {"counted": line["counted"] + more, "variance": line["variance"] + more}
 
 
+def _with_part(state: State, count: int, key: LevelKey, line: Row, added: int) -> Row:
+    """Return a line, dated by its first part, after `added` units have joined it."""
+    new = count_occurrence(state)
+    _, own, parts = state.recordings[count, line["sku"]]
+    parts = parts or LineParts(own, own, own)
+    if parts.earliest.time_us == parts.last.time_us == new.time_us < state.time_us:
+        return line  # All parts are from one back-dated sheet.
+    first = parts.first
+    if line["counted"] == added:  # The other parts are empty.
+        first = max(first, new, key=_order)
+    if added:
+        first = min(first, new, key=_order)
+    earliest = min(parts.earliest, new, key=_order)
+    extended = parts._replace(earliest=earliest, first=first, last=max(parts.last, new, key=_order))
+    parts = measured(state, key, extended, new)
+    is_unmoved = _last_booking(state, key) < own.seq and state.net(key) == line["expected"]
+    if parts.is_unknown and is_unmoved and new.time_us >= own.time_us:
+        parts = extended
+    try:
+        dated = _dated(state, count, key, line, parts.first)
+    except Rejection:
+        if _order(own) < _order(parts.first):
+            parts = unknown(parts)
+        return with_parts(state, count, line, parts)
+    if dated["superseded"]:
+        return with_parts(state, count, line, parts)
+    state.recordings[count, line["sku"]] = Recording(state.unit(line["sku"]), parts.first)
+    return with_parts(state, count, dated, parts)
+
+
+def _order(part: Occurrence) -> tuple[float, float, int]:
+    return part.time_us, part.seq, part.step
+
+
+def _last_booking(state: State, key: LevelKey) -> int:
+    """Return the seq of a level's last movement or count, or 0."""
+    bookings = state.bookings.get(key, ())
+    return bookings[-1].seq if bookings else 0
+
+
+def _dated(state: State, count: int, key: LevelKey, line: Row, part: Occurrence) -> Row:
+    """Return a line that is compared with the stock at the time of one of its parts."""
+    if part == state.recordings[count, line["sku"]].occurrence:
+        return line
+    if _last_booking(state, key) == state.seq == part.seq and part.step < state.step:
+        raise Rejection("rejected")  # The store cannot order these within one command.
+    return compared(state, key, line, part)
+
+
+def _decide_sides(state: State, count: int, sides: Mapping[str, str]) -> None:
+    """Date each uncertain line by its first part or its last, according to its side."""
+    stocktake = state.counts[count]
+    lines = {line["sku"]: line for line in stocktake["lines"]}
+    decided = []
+    for sku, side in sorted(sides.items()):
+        line = find(lines, sku, "not_found")
+        parts = state.recordings[count, sku].parts
+        if parts is None or not line["uncertain"]:
+            continue
+        key = sku, stocktake["location"]
+        state.check_known([key])
+        _check_unit(state, count, sku)
+        part = parts.first if side == "counted" else parts.last
+        dated = _dated(state, count, key, line, part)
+        state.recordings[count, sku] = Recording(state.unit(sku), part)
+        decided.append(with_parts(state, count, dated, None))
+    if decided:
+        put_lines(state, stocktake, decided)
+
+
 def _at_earliest_shelf(state: State, count: int, key: LevelKey, line: Row) -> Row:
-    """Date a line by the shelf that is being added, if that is earlier and can be compared."""
+    """Date a line by the shelf that is being added, if that is earlier, as protocol 9 does."""
     occurrence = count_occurrence(state)
     if occurrence.time_us >= state.recordings[count, line["sku"]].occurrence.time_us:
         return line
@@ -136,17 +212,30 @@ def remove_from_count(state: State, count: int, skus: Sequence[str]) -> None:
 def _draw_application(draw: Draw, state: State) -> Row:
     count = draw.id(state.counts)
     version = state.counts.get(count, {"version": 1})["version"]
-    arguments = {"count": count, "on_shortage": draw.one("release_held", "reject")}
+    arguments: Row = {"count": count, "on_shortage": draw.one("release_held", "reject")}
+    stocktake = state.counts.get(count, {"lines": []})
+    uncertain = matching(stocktake["lines"], uncertain=True)
+    skus = [line["sku"] for line in uncertain] or [draw.sku()]
+    if draw.random.random() < (0.7 if uncertain else 0.1):
+        side = draw.one("counted", "uncounted")
+        arguments["sides"] = dict.fromkeys(skus, side)
     return arguments | draw.one({}, {}, {}, {"if_version": version}, {"if_version": version - 1})
 
 
 @command(_draw_application, reason="count", after="record_count")
 def apply_count(
-    state: State, count: int, on_shortage: str = "reject", if_version: int | None = None
+    state: State,
+    count: int,
+    on_shortage: str = "reject",
+    if_version: int | None = None,
+    sides: Mapping[str, str] | None = None,
 ) -> None:
     """Add the variances of a stocktake to the stock, and end the stocktake."""
     check_version(_open_stocktake(state, count), if_version)
+    _decide_sides(state, count, sides or {})
     stocktake = state.counts[count]
+    if matching(stocktake["lines"], uncertain=True):
+        raise Rejection("rejected")
     valid_lines = matching(stocktake["lines"], superseded=False)
     superseded_lines = matching(stocktake["lines"], superseded=True)
     variances = {(line["sku"], stocktake["location"]): line["variance"] for line in valid_lines}

@@ -40,6 +40,18 @@ UNDATED = Occurrence(seq=0)
 """The occurrence of a new quantity that is not a physical count."""
 
 
+class LineParts(NamedTuple):
+    """When the parts of a stocktake line were counted, and what moved between them."""
+
+    earliest: Occurrence
+    first: Occurrence
+    """The first part that is not passed over as an empty shelf."""
+    last: Occurrence
+    left: int = 0
+    arrived: int = 0
+    is_unknown: bool = False
+
+
 class AppliedCount(NamedTuple):
     applied_seq: int
     """The command that applied the count. A stocktake line is recorded by an earlier command."""

@@ -35,6 +35,9 @@ def test_count_apply_preserves_sales_made_after_counting(shop: CommandLine) -> N
         "expected": 10,
         "variance": -2,
         "superseded": False,
+        "uncertain": False,
+        "left_between": 0,
+        "arrived_between": 0,
     }
     assert shop("ship", "cnt-1=3").status == 0
     title, head, _, *rows = shop("count", "show", number).out.splitlines()
@@ -64,6 +67,21 @@ def test_count_apply_releases_reservations_only_on_request(shop: CommandLine) ->
     applied = shop("count", "apply", number, "--release-held")
     assert applied.status == 0
     assert [held, "released", "way-1"] == applied.out.splitlines()[-1].split()[:3]
+
+
+@pytest.mark.slow
+def test_count_apply_needs_the_side_of_an_uncertain_line(shop: CommandLine) -> None:
+    stocked(shop, "side-1")
+    number = opened(shop)
+    shop("count", "record", number, "side-1=6")
+    shop("ship", "side-1=1")
+    assert "uncertain" in shop("count", "add", number, "side-1=3").out
+    rejected = shop("count", "apply", number)
+    assert rejected.status == 1
+    assert "side-1" in rejected.err
+    assert "--side SKU=counted" in rejected.err
+    applied = shop("count", "apply", number, "--side", "side-1=uncounted", "--json")
+    assert applied.json["levels"][0]["on_hand"] == 9
 
 
 @pytest.mark.slow

@@ -160,14 +160,3 @@ def test_late_movement_may_revise_ten_times_as_many_open_lines_as_a_command_may_
     shop.stocktake(11)
     assert shop.rejection(receive(1, then)) == Reason.TOO_MUCH_WORK
     assert shop.mugs() == 11
-
-
-def test_outcome_reports_the_former_time_of_at_most_ten_lines():
-    shop = History(5)
-    units = dict.fromkeys(shop.put_items(11), 1)
-    stocktake = shop.open_stocktake()
-    first_shelf = shop.moment()
-    shop.run(calls.receive(units))
-    shop.run(calls.record_count(stocktake, units))
-    added = shop.accepted(calls.record_count(stocktake, units, add=True, occurred_at=first_shelf))
-    assert [len(row.lines) for row in added.counts] == [1] * 10 + [11]

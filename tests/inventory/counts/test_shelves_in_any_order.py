@@ -6,10 +6,7 @@ import pytest
 from support.inventory.history_kit import History, count, overwrite, reverse, sell
 
 from distinv import calls
-from distinv.api.values import last_count, receipt_of
 from distinv.inventory.apply import timeline
-from distinv.testing.reference.model import Result, plain
-from distinv.testing.simulator.checks.history import SafetyViolation, _compare
 
 
 def add_shelves(shop, shelves):
@@ -75,18 +72,6 @@ def test_long_history_of_an_added_shelf_leaves_the_budget_to_new_lines(monkeypat
     monkeypatch.setattr(timeline, "BUDGET", 200)
     shop.run(calls.record_count(stocktake, {"CUP": 0, "MUG": 10}, add=True, occurred_at=morning))
     assert shop.variance(stocktake) == 0
-
-
-def test_simulator_expects_the_new_line_and_not_the_former_one():
-    shop = History(protocol=5)
-    morning = shop.moment()
-    shop.run(sell(2))
-    shelf = calls.record_count(shop.stocktake(4), {"MUG": 6}, add=True, occurred_at=morning)
-    answer = shop.attempt(shelf)
-    receipt = plain(receipt_of(answer, None))
-    _compare("1", Result(receipt, None, [("counts", plain(last_count(answer, None)))]), answer)
-    with pytest.raises(SafetyViolation):
-        _compare("1", Result(receipt, None, []), answer)
 
 
 def test_added_shelf_leaves_the_budget_to_a_later_operation(monkeypatch):

@@ -77,4 +77,4 @@ def test_earlier_shelf_dates_its_line_unless_it_is_superseded():
     for time in None, datetime_of(opening["at"] + 1), LONG_AGO:
         both.run("record_count", count=1, lines={"A": 3}, add=True, occurred_at=time)
 
-    assert both.run("apply_count", count=1)["levels"][0]["on_hand"] == 7
+    assert both.run("apply_count", count=1, sides={"A": "counted"})["levels"][0]["on_hand"] == 7

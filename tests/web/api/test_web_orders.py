@@ -227,6 +227,18 @@ async def test_late_movement_is_already_counted_unless_the_rule_is_turned_off(ca
 
 
 @pytest.mark.slow
+async def test_uncertain_stocktake_line_is_applied_with_its_side(call):
+    await call("POST", "/counts", idempotency_key="open")
+    await call("POST", "/counts/1/record", mugs(4), idempotency_key="first")
+    await call("POST", "/receive", mugs(2), idempotency_key="delivery")
+    await call("POST", "/counts/1/record", mugs(5, add=True), idempotency_key="second")
+    assert (await call("GET", "/counts/1")).json["lines"][0]["uncertain"]
+    assert (await call("POST", "/counts/1/apply", idempotency_key="apply")).status == 409
+    await call("POST", "/counts/1/apply", {"sides": {"MUG": "counted"}}, idempotency_key="apply")
+    assert (await level(call))["on_hand"] == 11
+
+
+@pytest.mark.slow
 async def test_stocktake_lines_can_be_added_to_removed_and_superseded(call):
     async def uncounted():
         return [each["sku"] for each in (await call("GET", "/counts/1/uncounted")).json["items"]]

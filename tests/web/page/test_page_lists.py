@@ -401,6 +401,22 @@ async def test_stray_scan_is_taken_back_once_and_keeps_later_sales(shop):
 
 
 @pytest.mark.slow
+async def test_review_asks_about_a_sale_between_two_scans(shop):
+    await shop.client.open_count()
+    for step in ("scan", "scan", "scan", "sale", "scan", "scan"):
+        await anyio.sleep(1)
+        if step == "sale":
+            await shop.client.ship({"MUG": 1})
+        else:
+            assert (await shop.post(COUNT, code="MUG")).status == 303
+    await shop.post(f"{COUNT}&sku=MUG", action="take-back", difference=0)
+    assert "Left during the count: 1." in await shop.text(REVIEW)
+    assert b"Answer the questions" in (await shop.post(REVIEW, action="apply")).body
+    assert (await shop.post(REVIEW, action="apply", **{"side-MUG": "uncounted"})).status == 303
+    assert (await shop.client.level("MUG")).on_hand == 4
+
+
+@pytest.mark.slow
 async def test_items_of_another_stocktake_are_left_out_since_a_time(shop):
     await shop.client.open_count()
     await shop.client.receive({"FLOUR": 500})

@@ -1,6 +1,7 @@
 """Operations on stocktakes."""
 
 from collections.abc import Sequence
+from typing import TypeAlias
 
 from distinv.config import Limits
 from distinv.inventory.protocol.declarations import (
@@ -140,6 +141,38 @@ class ApplyCountIfUnchanged(BaseOperation, frozen=True, tag=33):
 
     def touches(self) -> Sequence[Target]:
         return [OfStocktake(self.count)]
+
+
+@operation(
+    since=10,
+    right="count",
+    kind=Kind.APPLY_COUNT,
+    reason="count",
+    across=Across.REJECTED,
+    may_be_late=False,
+)
+class ApplyCountWithSides(BaseOperation, frozen=True, tag=36):
+    """`ApplyCount`, stating where the goods of uncertain lines moved."""
+
+    count: int
+    release_held: bool
+    if_version: int | None
+    counted: tuple[str, ...]
+    """The SKUs whose goods moved among the parts that had already been counted."""
+    uncounted: tuple[str, ...]
+    """The SKUs whose goods moved among the parts that were counted afterwards."""
+    about: Metadata = NO_METADATA
+
+    def check(self, limits: Limits) -> None:
+        RemoveFromCount(self.count, self.counted + self.uncounted).check(limits)
+        if self.if_version is not None:
+            check_version(self.if_version)
+
+    def touches(self) -> Sequence[Target]:
+        return [OfStocktake(self.count)]
+
+
+AnyApplyCount: TypeAlias = ApplyCount | ApplyCountIfUnchanged | ApplyCountWithSides
 
 
 @operation(since=1, right="count", kind=Kind.DISCARD_COUNT, reason=None, across=Across.REJECTED)
