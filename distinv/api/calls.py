@@ -28,7 +28,7 @@ from distinv.api.builders.stocktakes import *  # noqa: F403
 from distinv.api.values import receipt_of
 from distinv.errors import InvalidRequest
 from distinv.inventory.protocol import commands
-from distinv.inventory.protocol.commands import Command, Operation
+from distinv.inventory.protocol.commands import Command, Kind, Metadata, Operation
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.model import Receipt
 
@@ -71,16 +71,21 @@ def execute(ops: Iterable[Call[Any]], **options: Unpack[CommandOptions]) -> Call
                 "Pass the idempotency key to execute, not to one of its operations."
             )
         skus += [(len(operations) + index, sku) for index, sku in call.receipt_skus]
-        operations.extend(
-            msgspec.structs.replace(operation, about=with_defaults(operation.about, common))
-            for operation in call.operations
-        )
+        operations.extend(_with_defaults(operation, common) for operation in call.operations)
         by_default += call.sellable_by_default
     key, command = options.get("idempotency_key"), Command(tuple(operations))
     if key is not None:
         key = checked_key(key)
     commands.check_command(command)
+    stocktakes.check_count_times(operations)
     return Call(command.operations, key, receipt_of, tuple(by_default), tuple(skus))
+
+
+def _with_defaults(operation: Operation, common: Metadata) -> Operation:
+    about = with_defaults(operation.about, common)
+    if operation.kind == Kind.SET_ON_HAND:  # With `late="apply"`, a count would lose its time.
+        about = msgspec.structs.replace(about, occurred=about.occurred_at_us)
+    return msgspec.structs.replace(operation, about=about)
 
 
 def together(operations: Sequence[Operation], idempotency_key: str | None) -> Call[Accepted]:

@@ -16,16 +16,13 @@ from distinv.api.arguments import Timeout
 from distinv.api.backend import Backend
 from distinv.api.builders.base import Call, with_outcome
 from distinv.api.count_sheets import is_sheet, record_sheet
+from distinv.api.refused_corrections import explain_sold_units
 from distinv.api.values import reading_replayed_result
-from distinv.api.warnings.corrections import warn_of_doubtful_corrections
 from distinv.api.warnings.ended_reservations import warn_if_ended, warn_of_ended_receipt
 from distinv.api.warnings.open_orders import explain_open_orders
-from distinv.api.warnings.overwritten import explain_sold_units, warn_if_overwritten
 from distinv.api.warnings.reopened_locations import warn_if_reopened
-from distinv.api.warnings.unused_times import may_ignore_time, warn_of_unused_times
 from distinv.errors import CountBelowCommitted, InsufficientStock
 from distinv.inventory.protocol import commands
-from distinv.inventory.protocol.kinds import Kind
 from distinv.model import Count, Receipt, Reservation
 
 T = TypeVar("T")
@@ -34,25 +31,19 @@ T = TypeVar("T")
 async def send(backend: Backend, call: Call[T], timeout: Timeout) -> T:
     """Send the command of a method, and return the method's result."""
     try:
-        if call.sellable_by_default or may_ignore_time(call.operations):
-            if is_sheet(call):
-                return cast(T, await record_sheet(backend, call, timeout))
+        if is_sheet(call):
+            return cast(T, await record_sheet(backend, call, timeout))
+        if call.sellable_by_default:
             value, accepted = await backend.send(with_outcome(call), timeout)
             warn_if_reopened(call, accepted)
-            await warn_of_unused_times(backend, call.operations, accepted)
         else:
             value = await backend.send(call, timeout)
     except (InsufficientStock, CountBelowCommitted) as error:
         await explain_open_orders(backend, call.operations, error, timeout)
         explain_sold_units(call.operations, error)
         raise
-    if isinstance(value, Receipt):
-        if any(operation.kind == Kind.REVERSE for operation in call.operations):
-            await warn_if_overwritten(backend, call, value, timeout)
-        if value.already_counted:
-            await warn_of_doubtful_corrections(backend, call, value)
-        if value.replayed:
-            await warn_of_ended_receipt(backend, call.operations, value, timeout)
+    if isinstance(value, Receipt) and value.replayed:
+        await warn_of_ended_receipt(backend, call.operations, value, timeout)
     if isinstance(value, (Reservation, Count)) and value.replayed:
         return cast(T, await _refreshed(backend, call, value, timeout))
     return value

@@ -265,7 +265,7 @@ def test_order_example_holds_for_a_till_with_a_count_before_each_call(block, sig
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("reason", "expected"), [("returned", 12), ("cancelled", 12), ("correction", 10), (None, 10)]
+    ("reason", "expected"), [("returned", 12), ("cancelled", 12), ("correction", 10)]
 )
 def test_reason_decides_whether_a_reversal_changes_counted_stock(office, sign_in, reason, expected):
     till = sign_in("till", "main")

@@ -19,6 +19,7 @@ from distinv.errors import (
     TooManyLines,
 )
 from distinv.inventory.protocol.commands import (
+    SetOnHand,
     decode_command_untrusted,
     parse_session_key,
     session_key,
@@ -210,7 +211,10 @@ PAYLOADS = [
         calls.put_item("A", name="Mug", attributes={"b": 1, "a": "x"}),
         "89385ab74b4e4f990e4a64256a04005c",
     ),
-    (calls.set_on_hand("A", 1, if_on_hand=1), "c5addf4a6c543ee1328843ff3e047a52"),
+    (
+        calls.together([SetOnHand("A", 1, "main", if_on_hand=1)], None),
+        "c5addf4a6c543ee1328843ff3e047a52",
+    ),
     (
         calls.execute([calls.receive({"A": 1}), calls.adjust({"A": -1})]),
         "d696d800dd7f762c1824fa84385b6cc4",

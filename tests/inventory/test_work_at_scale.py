@@ -128,7 +128,7 @@ def operation_cases(shop: PreparedStore) -> dict[str, BaseOperation]:
         "set": c.SetOnHand("MUG", 50, "main", force=True),
         "count late": c.SetOnHand("MUG", 50, "main", force=True, about=late_count),
         "transfer": c.Transfer(mug, "main", "outlet"),
-        "reverse sale": c.Reverse(shop.sale_seq),
+        "reverse sale": c.Reverse(shop.sale_seq, c.Metadata("correction")),
         "reverse stocktake": c.Reverse(shop.count_seq),
         "reverse lines": c.ReverseLines(shop.sale_seq, mug),
         "archive": c.Archive(1, shop.first_fingerprint, 0),

@@ -216,6 +216,9 @@ def test_operation_may_be_late_exactly_if_it_declares_so(declared):
     if declared.reason is None:  # The test above shows that it changes no stock.
         assert not declared.may_be_late
         return
+    if declared.kind == Kind.APPLY_COUNT:  # Its builder refuses a time.
+        assert not declared.may_be_late
+        return
     own = [at for name in COMMANDS for at in examples(name) if type(operation_of(at)) is declared]
     results = list(filter(None, map(late_changes, own)))
     assert results

@@ -8,6 +8,7 @@ from pathlib import Path
 import anyio
 import pytest
 from partitioned_shop import ORDER, SOLD, UNSOLD, A, B, C, before, client_of, stock, stocked
+from support.overwrites import send_overwrite
 
 from distinv import InvalidRequest
 from distinv.inventory.protocol.commands import Fulfill
@@ -93,7 +94,7 @@ async def test_undone_delivery_with_the_number_of_an_order_is_no_return(tmp_path
 @pytest.mark.slow
 async def test_lines_that_may_be_in_the_stock_get_a_doubt(tmp_path: Path) -> None:
     async with stocked() as (shop, _):
-        await shop.set_on_hand(A, 10, force=True)
+        await send_overwrite(shop, A, 10)
         await shop.set_on_hand(B, 10, force=True, reason="count")
         path = tmp_path / "a.csv"
         headings = "reference,sku,quantity,returned_quantity,occurred_at"

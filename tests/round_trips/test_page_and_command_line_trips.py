@@ -118,17 +118,17 @@ async def test_watch_command_looks_up_the_units_of_a_backlog(monkeypatch, capsys
     await check(cost_at)
 
 
-async def test_batch_of_reversals_warns_of_each_counted_sale(caplog):
+async def test_batch_of_corrections_of_counted_sales():
     async def cost_at(size):
         async with stocked(size) as (cluster, client, skus):
             sales = [await client.ship({sku: 1}) for sku in skus]
             await client.execute(
                 [calls.set_on_hand(sku, 99, force=True, reason="count") for sku in skus]
             )
-            caplog.clear()
             with cluster.measure() as cost:
-                await client.execute([calls.reverse(sale.seq) for sale in sales])
-        assert caplog.text.count("did not restock") == size
+                await client.execute(
+                    [calls.reverse(sale.seq) for sale in sales], reason="correction"
+                )
         return cost
 
     await check(cost_at)

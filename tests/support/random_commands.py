@@ -9,6 +9,7 @@ from typing import Any
 from distinv import Line, calls
 from distinv.api.calls import Call, together
 from distinv.model import datetime_of
+from support.overwrites import overwrite_call
 
 SKUS, LOCATIONS = ("A", "B", "C"), ("main", "back")
 OPENING = calls.execute(
@@ -57,13 +58,13 @@ class RandomCommands:
             lambda: calls.purchase(lines, **at),
             lambda: calls.adjust(sku, pick([-2, 1]), **at),
             lambda: calls.transfer(lines, here, there, **about),
-            lambda: calls.set_on_hand(sku, number(0, 6), force=True, **at),
+            lambda: overwrite_call(sku, number(0, 6), **at),
             lambda: calls.set_on_hand(sku, 0, if_on_hand=number(0, 3), **at),
             lambda: calls.reverse(earlier, **about),
             lambda: calls.reserve(lines, ttl=pick([600, 6_000]), **at),
             lambda: pick([calls.commit, calls.extend])(order, **about),
             *[lambda: pick([calls.fulfill, calls.release])(order, **about)] * 2,
-            lambda: calls.open_count(**at),
+            lambda: calls.open_count(**at | {"occurred_at": None}),
             *[lambda: calls.record_count(count, lines, **about)] * 2,
             lambda: calls.apply_count(count, on_shortage=pick(["reject", "release_held"])),
             lambda: pick([calls.discard_count(count), calls.delete_location("back")]),

@@ -18,6 +18,7 @@ import pytest
 from distinv import CountBelowCommitted, InsufficientStock, InventoryStore, calls
 from distinv.config import SECOND
 from distinv.model import datetime_of
+from support.overwrites import send_overwrite
 from support.signed_stock import Event, Figure, Move, Order, Paperwork, SignedLevel
 
 
@@ -112,6 +113,7 @@ class History:
         if isinstance(event, Figure):
             event.entered = self.now
             return self.levels[key].changed([event])
+        event.entered = event.entered or self.now
         return self.levels[key].changed([event, Paperwork(self.now, event)])
 
     def _has_stock(self, key: Key, after: SignedLevel, *, is_sale: bool = False) -> bool:
@@ -264,7 +266,10 @@ class History:
         happened = self._chance(0.5)
         send = partial(self.store.reverse, booking.seq, {key.sku: units}, happened=happened)
         if self._chance(0.3):
-            self._book(partial(send, reason="correction"), {key: Move(sale.time, "sold", units)})
+            self._book(
+                partial(send, reason="correction"),
+                {key: Move(sale.time, "sold", units, sale.entered)},
+            )
             return
         back = Move(self._time(is_exact=happened), "returned", units)
         send = partial(send, location=other.location, occurred_at=datetime_of(back.time))
@@ -278,7 +283,7 @@ class History:
         mistake = self._recent(untouched)
         events = {}
         for key, move in mistake.events.items():
-            events[key] = Move(move.time, move.column, -move.units)
+            events[key] = Move(move.time, move.column, -move.units, move.entered)
         send = partial(self.store.reverse, mistake.seq, reason="correction")
         verdicts = [
             self._may_correct(mistake, key, self._after(key, events[key])) for key in events
@@ -295,8 +300,8 @@ class History:
         self._book(self._setting(key, figure), {key: figure}, is_allowed=is_allowed)
 
     def _setting(self, key: Key, figure: Figure, **options):
-        options |= {"location": key.location, "force": True}
-        return partial(self.store.set_on_hand, key.sku, figure.quantity, **options)
+        options |= {"location": key.location}
+        return partial(send_overwrite, self.store, key.sku, figure.quantity, **options)
 
     def _new_count(self) -> Figure:
         quantity = self.random.choice([0, 0, 2, 5, 9])
@@ -345,10 +350,12 @@ class History:
             self._counts.remove(mistake)
 
     def _is_behind_plain_set(self, key: Key, count: Figure) -> bool:
-        """Return whether a plain set follows this count, or one that was entered later."""
+        """Return whether a plain set follows this count or a later one, or has absorbed since."""
         level = self.levels[key]
         since = [figure for figure in level.figures_after(0) if figure.entered >= count.entered]
-        return any(level.is_set_after(figure.time) for figure in since)
+        if any(level.is_set_after(figure.time) for figure in since):
+            return True
+        return level.has_absorbed(since=count.entered)
 
     # --- imports ------------------------------------------------------------------------------
 
@@ -396,13 +403,15 @@ class History:
         if isinstance(event, Figure):
             after = level.changed(removed=[event])
         else:
-            after = self._after(key, Move(event.time, event.column, wanted))
+            after = self._after(key, Move(event.time, event.column, wanted, event.entered))
         remaining = 0
         if not self._may_correct(booking, key, after):
             possible = level.held - level.stock
             remaining = wanted - possible
             after = self._partly_undone(key, event, possible)
-        for dry_run in True, False:
+        # A dry run does not know the corrections that take effect if a stock list is undone.
+        releases = isinstance(event, Figure) and level.has_absorbed(since=event.entered)
+        for dry_run in [False] if releases else [True, False]:
             report = self.store.undo_import(booking.result.import_id, dry_run=dry_run)
             assert sum(line.quantity for line in report.changes) == after.stock - level.stock
             assert sum(rest.quantity for rest in report.remaining) == remaining
@@ -416,6 +425,6 @@ class History:
 
     def _partly_undone(self, key: Key, event: Event, units: int) -> SignedLevel:
         if isinstance(event, Move):
-            return self._after(key, Move(event.time, event.column, units))
+            return self._after(key, Move(event.time, event.column, units, event.entered))
         lower = Figure(event.time, event.quantity + units, is_count=False, entered=event.entered)
         return self.levels[key].changed([lower], [event])

@@ -18,6 +18,8 @@ class Move:
     column: str
     """The column of the stock report."""
     units: int
+    entered: int = 0
+    """The time of entry. A correction has that of its mistake."""
 
 
 @dataclass(eq=False)
@@ -32,7 +34,9 @@ class Figure:
 
 @dataclass(eq=False)
 class Paperwork:
-    """The entry of an earlier move. Unlike a count, a plain set in between does not absorb it."""
+    """The entry of an earlier move. A plain set in between absorbs only the corrections of moves
+    that were entered before it.
+    """
 
     time: int
     move: Move
@@ -79,7 +83,18 @@ class SignedLevel:
                 sums["adjusted"] += event.move.units
         return sums
 
+    def has_absorbed(self, since: int) -> bool:
+        """Return whether a plain set absorbs a correction that was entered after a time."""
+        later = [each for each in self.events if isinstance(each, Paperwork) and each.time > since]
+        return any(map(self._is_absorbed, later))
+
+    def _is_absorbed(self, paperwork: Paperwork) -> bool:
+        since_entry = self.figures_after(paperwork.move.entered)
+        return any(not each.is_count and each.time < paperwork.time for each in since_entry)
+
     def _passes_plain_set(self, paperwork: Paperwork) -> bool:
+        if self._is_absorbed(paperwork):
+            return False
         later = self.figures_after(paperwork.move.time)
         between = [figure for figure in later if figure.time < paperwork.time]
         if not between or between[-1].is_count:

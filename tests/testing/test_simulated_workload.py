@@ -61,7 +61,7 @@ def test_short_runs_reach_the_rare_cases_of_orders_and_stocktakes() -> None:
 
 def test_short_runs_create_shortfalls_and_pay_them_off() -> None:
     creating, paying = set(), set()
-    for seed in range(30):
+    for seed in range(60):
         history = History(Limits())
         model, workload = history.model, Workload(Random(seed), history, any_command=True)
         for command in SETUP:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from support.overwrites import send_overwrite
 from support.undoing import before_command, reasons, results, undo
 
 from distinv import PermissionDenied, calls
@@ -109,7 +110,7 @@ def test_undo_leaves_a_sale_to_its_owner_and_adds_a_count_after_a_stock_list(sho
     sale = shop.ship({"MUG": 3}, **mark).seq
     assert reasons(undo(shop, sale)).endswith(remedy)
     assert shop.available("MUG") == 17
-    shop.set_on_hand("MUG", 31, force=True)
+    send_overwrite(shop, "MUG", 31)
     assert f"{remedy}. Count the items afterwards" in reasons(undo(shop, sale))
     assert shop.available("MUG") == 31
 

@@ -13,6 +13,7 @@ from functools import cache
 from random import Random
 
 import pytest
+from support.overwrites import overwrite_call
 from support.sweeps import sweep
 from support.undoing import archive_all, run_undo
 
@@ -83,7 +84,7 @@ class Twins:
 
     def overwrite(self):
         levels = self.lines(30).items()
-        return calls.execute([calls.set_on_hand(*level, force=True) for level in levels])
+        return calls.execute([overwrite_call(*level) for level in levels])
 
     def count(self):
         quantity = self.random.randint(0, 30)
@@ -113,7 +114,7 @@ class Twins:
 
     def delete(self):
         sku = self.sku()
-        steps = [calls.set_on_hand(sku, 0, location=place, force=True) for place in PLACES]
+        steps = [overwrite_call(sku, 0, location=place) for place in PLACES]
         return calls.execute([*steps, calls.delete_item(sku)])
 
     def close_location(self):

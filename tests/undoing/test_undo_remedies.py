@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 
 import pytest
+from support.overwrites import send_overwrite
 from support.undoing import run_undo
 
 from distinv import InsufficientStock, InventoryStore
@@ -65,10 +66,10 @@ def test_undo_recommends_a_count_after_a_write_off_and_a_stock_list(
 ):
     mistake = shop.receive({"MUG": 120, "JUG": 5}).seq
     if is_list_first:
-        shop.set_on_hand("MUG", 31, force=True)
+        send_overwrite(shop, "MUG", 31)
     shop.adjust({adjusted_sku: -1}, reason="damaged")
     if not is_list_first:
-        shop.set_on_hand("MUG", 31, force=True)
+        send_overwrite(shop, "MUG", 31)
     advice = advice_for(shop, mistake, is_listing=is_listing)
     assert "count these items" in advice
     assert "overwritten the stock of 'MUG' at 'main'" in advice
@@ -100,7 +101,7 @@ def test_recommended_reverse_does_not_put_an_unloaded_truck_on_sale_twice(shop):
 def test_undo_recommends_no_reverse_of_a_till_return_after_a_stock_list(shop, tmp_path):
     sell_at_till(shop, tmp_path)
     mistake = shop.reverse(last_movement(shop), reason="returned").seq
-    shop.set_on_hand("MUG", 31, force=True)
+    send_overwrite(shop, "MUG", 31)
     advice = advice_for(shop, mistake)
     follow(shop, advice)
     assert shop.available("MUG") == 31
@@ -112,10 +113,10 @@ def test_undo_recommends_no_reverse_of_a_till_return_after_a_stock_list(shop, tm
 def test_owners_remedy_ends_with_a_count_only_after_a_stock_list(shop, tmp_path, sell):
     sell(shop, tmp_path)
     mistake = last_movement(shop)
-    shop.set_on_hand("JUG", 31, force=True)
+    send_overwrite(shop, "JUG", 31)
     assert RECOUNT not in advice_for(shop, mistake)
 
-    stock_list = shop.set_on_hand("MUG", 31, force=True).seq
+    stock_list = send_overwrite(shop, "MUG", 31).seq
     assert RECOUNT in advice_for(shop, mistake)
     assert run_undo(shop, Selection(frozenset([mistake]))).stock == []
 
@@ -123,7 +124,7 @@ def test_owners_remedy_ends_with_a_count_only_after_a_stock_list(shop, tmp_path,
         assert RECOUNT not in advice_for(shop, mistake, stock_list, is_listing=is_listing)
 
 
-def test_undo_in_a_partition_names_the_limit_of_reverse(shop):
+def test_undo_in_a_partition_names_reverse(shop):
     shop.put_item(LAYOUT_SKU)
-    with pytest.raises(InvalidRequest, match="count that item instead"):
+    with pytest.raises(InvalidRequest, match="distinv reverse"):
         advice_for(shop, 3)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from datetime import timedelta
 
 import pytest
+from support.overwrites import send_overwrite
 from support.undoing import before_command, reasons, results, undo
 
 from distinv import calls
@@ -32,7 +33,7 @@ def stock_at(shop, location):
 def test_undo_leaves_both_ends_of_a_transfer_if_one_is_overwritten(shop):
     shop.put_location("back")
     seq = shop.transfer({"MUG": 5, "JUG": 5}, "main", "back").seq
-    shop.set_on_hand("MUG", 1, location="back", force=True)
+    send_overwrite(shop, "MUG", 1, location="back")
     assert results(undo(shop, seq)) == ["partly undone"]
     assert (stock_at(shop, "main"), stock_at(shop, "back")) == ([15, 20], [1, 0])
 
@@ -41,7 +42,7 @@ def test_undo_does_not_split_a_command_with_a_transfer_and_another_movement(shop
     shop.put_location("back")
     steps = [calls.transfer({"JUG": 5}, "main", "back"), calls.receive({"MUG": 5})]
     seq = shop.execute(steps).seq
-    shop.set_on_hand("MUG", 1, force=True)
+    send_overwrite(shop, "MUG", 1)
     assert results(undo(shop, seq)) == ["left"]
     assert (stock_at(shop, "main"), stock_at(shop, "back")) == ([1, 15], [0, 5])
 
@@ -66,7 +67,7 @@ def test_undo_finds_a_stock_list_that_arrives_after_a_full_page_of_sales(shop, m
     def sell_and_overwrite():
         for _ in range(4):
             shop.ship({"JUG": 1})
-        shop.set_on_hand("MUG", 31, force=True)
+        send_overwrite(shop, "MUG", 31)
 
     before_command(shop, monkeypatch, 1, sell_and_overwrite)
     assert results(undo(shop, *seqs)) == ["left", "undone"]

@@ -10,6 +10,7 @@ from distinv.api.builders.base import Call, CommandOptions, call_of
 from distinv.api.values import last_count, last_count_lines, receipt_of
 from distinv.errors import InvalidRequest
 from distinv.inventory.protocol import commands
+from distinv.inventory.protocol.kinds import Kind
 from distinv.model import MAIN, Count, CountLine, Lines, Receipt
 
 __all__ = ["apply_count", "discard_count", "open_count", "record_count", "remove_from_count"]
@@ -18,8 +19,7 @@ __all__ = ["apply_count", "discard_count", "open_count", "record_count", "remove
 def open_count(*, location: str = MAIN, **options: Unpack[CommandOptions]) -> Call[Count]:
     """Start a stocktake of one location.
 
-    Sales and other commands can continue during the stocktake. `occurred_at` does not date its
-    lines, and logs a warning: pass the time of a count to `record_count`.
+    Sales and other commands can continue during the stocktake.
 
     Args:
         location: Name of the location.
@@ -29,10 +29,13 @@ def open_count(*, location: str = MAIN, **options: Unpack[CommandOptions]) -> Ca
         The new stocktake, to pass to `record_count` and `apply_count`.
 
     Raises:
+        InvalidRequest: `occurred_at` is given. Pass the time of a count to `record_count`.
         UnknownLocation: The location does not exist.
         Rejected: `Limits.counts_max` stocktakes are already open.
     """
-    return call_of(commands.OpenCount(text(location), metadata_of(options)), options, last_count)
+    operation = commands.OpenCount(text(location), metadata_of(options))
+    check_count_times([operation])
+    return call_of(operation, options, last_count)
 
 
 def record_count(
@@ -117,8 +120,7 @@ def apply_count(
 
     Each line's variance is added to `on_hand`, so sales and receipts since the count are preserved.
     SKUs that were not recorded are unchanged. A line is skipped if a later count or `set_on_hand`
-    has superseded it. Each line keeps its time from `record_count`. A warning is logged if an
-    earlier `occurred_at` here would have changed the result.
+    has superseded it. Each line keeps its time from `record_count`.
 
     Args:
         count: The stocktake or its id.
@@ -137,6 +139,7 @@ def apply_count(
         A receipt with the new levels, any released reservations and any superseded lines.
 
     Raises:
+        InvalidRequest: `occurred_at` is given. Pass the time of a count to `record_count`.
         InsufficientStock: Too few units would remain for the held reservations, and `on_shortage`
             is "reject". Or more units of a SKU have left since the count than were counted.
         CountBelowCommitted: Too few units would remain for the committed reservations.
@@ -163,6 +166,7 @@ def apply_count(
         )
     elif version is not None:
         operation = commands.ApplyCountIfUnchanged(number, release_held, version, about)
+    check_count_times([operation])
     return call_of(operation, options, receipt_of)
 
 
@@ -196,3 +200,16 @@ def discard_count(count: int | Count, **options: Unpack[CommandOptions]) -> Call
     """
     operation = commands.DiscardCount(id_of(count), metadata_of(options))
     return call_of(operation, options, receipt_of)
+
+
+def check_count_times(operations: Sequence[commands.Operation]) -> None:
+    """Raise InvalidRequest if a command gives a stocktake a time that dates none of its lines."""
+    if any(operation.kind == Kind.RECORD_COUNT for operation in operations):
+        return  # The time of an `execute` goes to all its operations, and so to the lines.
+    for operation in operations:
+        ignores_time = operation.kind in (Kind.OPEN_COUNT, Kind.APPLY_COUNT)
+        if ignores_time and operation.about.occurred_at_us is not None:
+            raise InvalidRequest(
+                f"{operation.kind.name.lower()} does not take occurred_at, because each line of a "
+                "stocktake has its own time. Pass the time of the count to record_count."
+            )

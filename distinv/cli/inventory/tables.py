@@ -144,7 +144,7 @@ def print_unapplied(
     """Explain the movements and the counted lines that did not change the stock."""
     why = "happened before the last count, so on_hand is unchanged"
     if may_undo:  # A reversed count can have such lines, and still change the stock.
-        why = "is offset, so that on_hand is the last valid count plus the later movements"
+        why = "is offset, so that on_hand is the last count or stock list plus the later movements"
     for line in receipt.already_counted:
         sign = "-" if line.quantity < 0 else "+"
         moved = for_output(measured_item(options, line.sku), abs(line.quantity))

@@ -35,8 +35,8 @@ The code uses these words:
   missing units is to add them to the shortfall, and units that become free later *pay it off*.
 - A *count* is a physical count, and its *variance* is the change that it makes: -1 in step 2. It is
   *withdrawn* if it is reversed, and *superseded* if something later overrides it. A *plain*
-  `set_on_hand` overwrites a level without being a count. An *open line* is one item's count in a
-  stocktake that has not been applied yet.
+  `set_on_hand` overwrites a level without being a count, and *absorbs* the corrections of earlier
+  mistakes. An *open line* is one item's count in a stocktake that has not been applied yet.
 - A count *contains* the movements that happened before it. Such a movement is *late* if it is
   entered after the count, as in step 3. To allow for slow clocks, a movement that is less than five
   minutes old is normally not treated as late.

@@ -283,17 +283,21 @@ class LedgerTable:
             return chain(self.index.references.newest_first(reference, first, last), older)
         return chain(older, self.index.references.oldest_first(reference, first, last))
 
-    def landmark_candidates(self, location: str, first: int) -> Iterator[int | None]:
-        """Yield the seqs that may be landmarks at a location, from the newest down to `first`.
+    def landmark_candidates(
+        self, location: str, first: int, last: int = LAST_SEQ
+    ) -> Iterator[int | None]:
+        """Yield the seqs that may be landmarks at a location, from `last` down to `first`.
 
         None announces a step of the scan through older commands, so that the caller can stop.
         """
         assert self.index is not None
         text = landmark_text(location)
         # The list ends the read, which would otherwise stay open after the caller has stopped.
-        indexed = self.index.references.newest_first(text, max(first, self.landmarks_after + 1))
-        yield from list(indexed)
-        yield from self._landmark_scan.newest_first(self.reader, text, first)
+        first_indexed = max(first, self.landmarks_after + 1)
+        yield from list(self.index.references.newest_first(text, first_indexed, last))
+        for seq in self._landmark_scan.newest_first(self.reader, text, first):
+            if seq is None or seq <= last:
+                yield seq
 
     def checksum(self, position: HistoryPosition) -> int:
         """Return the checksum of the last row at or before a position, or 0 if there is none.

@@ -17,6 +17,7 @@ from distinv.model import EPOCH
 from distinv.testing.reference.archiving import archive_call
 from distinv.testing.reference.declarations import Operation
 from distinv.testing.reference.rows import Row
+from distinv.testing.reference.stock import overwrite_call
 
 
 def build(operations: Sequence[Operation], key: str | None = None) -> calls.Call[Any]:
@@ -28,6 +29,8 @@ def build(operations: Sequence[Operation], key: str | None = None) -> calls.Call
         return archive_call(**arguments)
     if name == "set_memo":
         return set_memo(**arguments)
+    if name == "overwrite":
+        return overwrite_call(**arguments, idempotency_key=key)
     call: calls.Call[Any] = getattr(calls, name)(**arguments, idempotency_key=key)
     return call
 

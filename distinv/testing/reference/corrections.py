@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from distinv.testing.reference import allowances
 from distinv.testing.reference.counting import enter_in_ledger
 from distinv.testing.reference.history import readable
+from distinv.testing.reference.overwrites import with_overwrites
 from distinv.testing.reference.quantities import LevelKey, Part, negated
 from distinv.testing.reference.rejections import Rejection
 from distinv.testing.reference.reversal_plan import Reversal
@@ -19,6 +20,7 @@ from distinv.testing.reference.shelf import outcome, settle
 from distinv.testing.reference.shortfalls import cover, cover_or_check
 from distinv.testing.reference.state import State
 from distinv.testing.reference.timeline import Correction, Event, Instant
+from distinv.wire.versions import Since
 
 
 def reverses_counts(reversal: Reversal) -> bool:
@@ -35,6 +37,9 @@ def book_correction(state: State, reversal: Reversal) -> None:
     for key in reversal.deltas:
         _check_distinct_from_whole(state, reversal, key)
         outcomes[key] = outcome(state, key, correcting_events(state, reversal, key, has_counts))
+        if state.protocol >= Since.ABSORBING_OVERWRITES:
+            mistakes = _events_of(state, reversal.seq, key)
+            outcomes[key] = with_overwrites(state, key, reversal.seq, mistakes, outcomes[key])
         if outcomes[key].is_overwritten and outcomes[key].delta:
             # Nobody knows whether the later `set_on_hand` has already made up for the mistake.
             raise Rejection("rejected")

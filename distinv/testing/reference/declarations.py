@@ -52,6 +52,8 @@ class Draw:
             options["occurred_at"] = self.time(state)
         if self.random.random() < 0.1:
             options["late"] = self.one("auto", "apply", "apply")
+        if name in ("open_count", "apply_count"):  # They refuse a time.
+            options.pop("occurred_at", None)
         arguments = options | COMMANDS[name].draw(self, state)
         if COMMANDS[name].may_have_happened and self.random.random() < self.happened_share:
             return self._as_happened(arguments, state)

@@ -26,6 +26,7 @@ from distinv.testing.reference.rows import Row, matching
 from distinv.testing.reference.shortfalls import pay_off
 from distinv.testing.reference.sourcing import only_source
 from distinv.testing.reference.state import PastLevels, State
+from distinv.testing.reference.stock import OVERWRITE
 from distinv.wire.key_lifetime import archivable_age_us, key_lifetime_us
 
 __all__ = ["OPENING", "Operation", "ReferenceModel", "Result", "all_pages", "build", "plain"]
@@ -40,7 +41,7 @@ OPENING: Sequence[Operation] = (
 
 OPTIONS = ("reason", "reference", "note", "occurred_at", "late", "happened")
 """The keyword arguments that commands share. Only some movements take `happened`."""
-_INTERNAL = {"archive": ARCHIVE, "set_memo": SET_MEMO}
+_INTERNAL = {"archive": ARCHIVE, "set_memo": SET_MEMO, "overwrite": OVERWRITE}
 
 
 @frozen
@@ -327,8 +328,17 @@ def _split(name: str, arguments: Row) -> tuple[Row, Row]:
     for option in OPTIONS:
         about[option] = arguments.get(option) or definition.implied.get(option)
     about["kind"] = definition.kind or definition.run.__name__
+    if name == "set_on_hand":
+        about |= _as_count(about["reason"], about["note"])
     own = {argument: value for argument, value in arguments.items() if argument not in OPTIONS}
     return about, own
+
+
+def _as_count(reason: str | None, note: str | None) -> Row:
+    """Return the options that `set_on_hand` replaces. Another reason moves to the note."""
+    if reason and reason.lower() != "count":
+        note = f"{reason} {note or ''}".strip()
+    return {"reason": "count", "note": note, "late": None}
 
 
 def _run(state: State, operations: Sequence[Operation]) -> Any:
@@ -349,8 +359,7 @@ def _run(state: State, operations: Sequence[Operation]) -> Any:
 
 def _booked_reason(name: str, reason: str | None) -> str | None:
     """Return a reason as the ledger shows it: in lower case if it decides the stock."""
-    deciding = {"set_on_hand": ["count"], "reverse": ["returned", "correction"]}
-    if reason and reason.lower() in deciding.get(name, []):
+    if name == "reverse" and reason and reason.lower() in ("returned", "correction"):
         return reason.lower()
     return reason
 

@@ -10,14 +10,24 @@ from __future__ import annotations
 from distinv.testing.reference import allowances
 from distinv.testing.reference.corrections import book_correction, reverses_counts
 from distinv.testing.reference.counting import book, uncounted
-from distinv.testing.reference.declarations import Draw, Operation, command, is_movement_kind
+from distinv.testing.reference.declarations import (
+    Draw,
+    Operation,
+    command,
+    is_movement_kind,
+    is_sale_kind,
+)
 from distinv.testing.reference.quantities import Lines, Part, negated, nonzero
-from distinv.testing.reference.rejections import find
+from distinv.testing.reference.rejections import Rejection, find
 from distinv.testing.reference.reversal_plan import Reversal, plan_reversal
 from distinv.testing.reference.rows import Row
+from distinv.testing.reference.shelf import is_seen_by_any_count
 from distinv.testing.reference.shortfalls import cover_or_check
 from distinv.testing.reference.state import Effects, NominalUnits, Origin, State
 from distinv.testing.reference.undoing import give_back
+from distinv.wire.versions import Since
+
+_CLEAR_REASONS = ("returned", "correction", "cancelled", "canceled")
 
 
 def _draw_reversal(draw: Draw, state: State) -> Row:
@@ -55,9 +65,14 @@ def reverse(
 ) -> None:
     """Undo the movements of an earlier command, or the part of them that `lines` name."""
     original = find(state.history, seq, "not_found")
+    given_reason = state.effects.given_reasons[-1] or ""
     if allowances.is_pure_sale(original) and state.about["reason"] == "returned":
         _withdraw_plain_reversal(state, seq, lines)
     reversal = plan_reversal(state, seq, lines, location, restock)
+    if reversal.of_sale and state.protocol >= Since.REASON_AFTER_COUNT:
+        is_return = location is not None or not restock or (lines and not given_reason)
+        if not is_return and given_reason.lower() not in _CLEAR_REASONS:
+            _check_not_counted(state, reversal)
     if reversal.is_movement and not reverses_counts(reversal):  # A count cannot be returned.
         cover_or_check(state, uncounted(state, negated(reversal.deltas)))
         book(state, reversal.deltas)
@@ -68,6 +83,19 @@ def reverse(
     _note_origin(state, Origin(seq, is_of_any_location=reversal.of_sale and is_unusual))
     _use_allowance(state, reversal)
     give_back(state, seq, reversal.left_before, reversal.left_after)
+
+
+def _check_not_counted(state: State, reversal: Reversal) -> None:
+    """Reject if an applied count or an open stocktake line has seen one of a sale's shipments."""
+    operations = reversal.original.operations
+    for key in reversal.deltas:
+        booking = next(booking for booking in state.bookings[key] if booking.seq == reversal.seq)
+        for event in booking.events:
+            if event.corrects or event.overwrites:
+                continue
+            is_shipment = is_sale_kind(operations[int(event.instants[0].step) - 1]["kind"])
+            if is_shipment and is_seen_by_any_count(state, key, event):
+                raise Rejection("rejected")
 
 
 def _note_origin(state: State, origin: Origin) -> None:

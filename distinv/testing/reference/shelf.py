@@ -20,11 +20,12 @@ from distinv.testing.reference.history import Seen, happened_after, has_seen, re
 from distinv.testing.reference.parts import is_between, measured
 from distinv.testing.reference.quantities import LevelKey
 from distinv.testing.reference.rejections import Rejection
-from distinv.testing.reference.rows import Row
+from distinv.testing.reference.rows import Row, matching
 from distinv.testing.reference.state import State
 from distinv.testing.reference.timeline import (
     AppliedCount,
     AppliedCounts,
+    Booking,
     Count,
     Event,
     Instant,
@@ -43,6 +44,8 @@ class Outcome(NamedTuple):
     """The level's applied counts afterwards."""
     is_overwritten: bool = False
     """Whether a `set_on_hand` that is not a count has followed, which makes `delta` meaningless."""
+    base_seq: int = 0
+    """The level was recomputed from the commands after this seq."""
 
 
 class _Base(NamedTuple):
@@ -53,6 +56,7 @@ class _Base(NamedTuple):
     """The counts on which the figure is based."""
     events: list[Event]
     """The events that were entered since, including the new ones."""
+    unread: Sequence[Booking]
 
 
 # --- the rule ---------------------------------------------------------------------------------
@@ -106,7 +110,7 @@ def _withdrawn_seqs(events: Sequence[Event]) -> set[int]:
     return seqs
 
 
-def _events_after(
+def events_after(
     state: State, key: LevelKey, count: Count | None, events: Sequence[Event]
 ) -> list[Event]:
     """Return the events that a count does not contain, or reject if that is uncertain."""
@@ -137,9 +141,9 @@ def _find_base(state: State, key: LevelKey, new: Sequence[Event]) -> _Base:
     while not _is_still_valid(state, key, last_of(counts), events):
         latest = _latest_valid_count(events)
         if latest is not None and happened_after(state, latest, unread):
-            return _Base(latest.quantity, _only(latest), events)
+            return _Base(latest.quantity, _only(latest), events, unread)
         if not unread:
-            return _Base(net, (), events)  # The level has no valid count at all.
+            return _Base(net, (), events, unread)  # The level has no valid count at all.
         booking = unread.pop()
         if booking.seq <= state.archived_to or not state.has_kept_unit(sku, booking.seq):
             raise Rejection("rejected")
@@ -148,7 +152,7 @@ def _find_base(state: State, key: LevelKey, new: Sequence[Event]) -> _Base:
         net = booking.net_before
         if any(event.count for event in booked):
             counts = booking.counts_before
-    return _Base(net, counts, events)
+    return _Base(net, counts, events, unread)
 
 
 def _is_still_valid(
@@ -162,7 +166,7 @@ def _is_still_valid(
     if base_count.applied_seq in _withdrawn_seqs(since):
         return False
     undone_overwrites = [event for event in since if event.undoes_overwrite]
-    for event in _events_after(state, key, base_count, undone_overwrites):
+    for event in events_after(state, key, base_count, undone_overwrites):
         if event.instants[0].seq <= base_count.applied_seq:
             return False  # A `set_on_hand` that is now undone kept the count from taking effect.
     return latest is None or latest.rank < base_count.rank
@@ -188,6 +192,16 @@ def last_of(counts: AppliedCounts) -> Count | None:
     return Count.of(last.occurrence, last.applied_seq)
 
 
+def is_seen_by_any_count(state: State, key: LevelKey, event: Event) -> bool:
+    """Return whether a level's last count or one of its open lines may contain an event."""
+    sku, location = key
+    counts = [last_of(state.applied_counts.get(key, ()))]
+    for stocktake in matching(state.open_rows("counts"), location=location):
+        if matching(stocktake["lines"], sku=sku, superseded=False):
+            counts.append(Count.of(state.recordings[stocktake["id"], sku].occurrence, 0))
+    return any(has_seen(state, key, count, event) is not Seen.NO for count in counts)
+
+
 def _only(count: Count) -> AppliedCounts:
     """Return the applied counts of a level that is based on this count alone."""
     occurrence = Occurrence(count.seq, count.time_us, step=count.step)
@@ -200,14 +214,15 @@ def _only(count: Count) -> AppliedCounts:
 def outcome(state: State, key: LevelKey, new: Sequence[Event]) -> Outcome:
     """Return the effect that new events would have on a level, without changing anything."""
     base = _find_base(state, key, new)
-    later = _events_after(state, key, last_of(base.counts), base.events)
+    later = events_after(state, key, last_of(base.counts), base.events)
     net = on_shelf(state, key, new)
     if net is None:
         net = base.net + sum(event.delta for event in later)
     has_read_history = len(base.events) > len(new)
     overwrites_in_force = sum(event.overwrites for event in later)
     is_overwritten = has_read_history and overwrites_in_force > 0
-    return Outcome(new, net - state.net(key), base.counts, is_overwritten)
+    base_seq = base.unread[-1].seq if base.unread else 0
+    return Outcome(new, net - state.net(key), base.counts, is_overwritten, base_seq)
 
 
 def compared(state: State, key: LevelKey, line: Row, occurrence: Occurrence) -> Row:
@@ -282,7 +297,7 @@ def _revised_line(
         return line
     if state.about["kind"] == "apply_count":
         return expecting(line, booked.delta)  # A variance is no movement, even if it is undated.
-    later = _events_after(state, key, count, booked.events)
+    later = events_after(state, key, count, booked.events)
     if any(event.is_overwrite for event in later):
         return superseded(line)
     # The variance keeps the movements after the line's count, and offsets the rest of the change.

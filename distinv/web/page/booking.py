@@ -9,7 +9,7 @@ from attrs import frozen
 
 from distinv.api import paging
 from distinv.api.backend import backend_of
-from distinv.api.warnings.corrections import SALES
+from distinv.api.history.names import SALE_ENTRY_KINDS
 from distinv.client.client import InventoryClient
 from distinv.model import LedgerEntry, Line, Receipt
 from distinv.web.page.booked_rows import SIDE_EFFECTS, BookedRow, read_rows
@@ -56,7 +56,9 @@ class Booking:
 
     @property
     def is_sale(self) -> bool:
-        return bool(self.entries) and all(entry.kind in SALES for entry in self.entries or ())
+        return bool(self.entries) and all(
+            entry.kind in SALE_ENTRY_KINDS for entry in self.entries or ()
+        )
 
 
 async def read_booking(client: InventoryClient, seq: int, *, is_undone: bool = False) -> Booking:

@@ -4,6 +4,7 @@ import pytest
 from support.dated_shop import DatedShop, hour
 from support.files.text_imports import TextImporter
 from support.inventory.archiving import archive_up_to
+from support.overwrites import send_overwrite
 
 from distinv.api.history import later_movements
 from distinv.files.booking import batches
@@ -31,7 +32,7 @@ def changes_of(report):
 
 def test_preview_keeps_later_sales_and_counts_the_levels_that_it_leaves_out(shop, load):
     shop.ship({"A": 1})
-    shop.set_on_hand("B", 4, force=True)
+    send_overwrite(shop, "B", 4)
     shop.set_on_hand("C", 4, force=True, reason="count")
     report = load("A,800", "B,1", "C,1", dry_run=True)
     assert changes_of(report) == {"A": (9, 799)}

@@ -4,6 +4,7 @@ import pytest
 from support.dated_shop import DatedShop, hour
 from support.files.text_imports import write_lines
 from support.inventory.archiving import archive_up_to
+from support.overwrites import overwrite_call, send_overwrite
 
 from distinv import calls
 from distinv.api.backend import backend_of
@@ -80,7 +81,7 @@ def test_cancellation_and_return_of_a_later_sale_cause_no_doubt(shop, doubt):
 
 @pytest.mark.parametrize(("kind", "mugs"), [("orders", 16), ("receive", 24), ("adjust", 24)])
 def test_line_before_an_overwrite_is_booked_with_a_doubt(shop, doubt, kind, mugs):
-    shop.at(10).set_on_hand("MUG", 20, force=True)
+    send_overwrite(shop.at(10), "MUG", 20)
     shop.at(12)
     lines = DATED, f"1,MUG,1,{hour(11)}", f"2,MUG,3,{hour(9)}"
     assert "overwritten ('MUG' in line 3)" in doubt(*lines, kind=kind, happened=True)
@@ -90,7 +91,7 @@ def test_line_before_an_overwrite_is_booked_with_a_doubt(shop, doubt, kind, mugs
 
 def test_both_causes_share_one_doubt(shop, doubt):
     shop.put_item("CUP")
-    shop.at(10).set_on_hand("CUP", 5, force=True)
+    send_overwrite(shop.at(10), "CUP", 5)
     shop.count_mugs(17)
     shop.at(12)
     text = doubt(f"{DATED},returned_quantity", f"1,MUG,3,{hour(9)},1", "1,CUP,1,,")
@@ -101,7 +102,7 @@ def test_both_causes_share_one_doubt(shop, doubt):
 @pytest.mark.parametrize("counted", [9.5, 11])
 def test_line_that_a_count_cancels_out_causes_no_doubt(shop, doubt, counted):
     for time, reason in sorted([(10, None), (counted, "count")]):
-        shop.at(time).set_on_hand("MUG", 15, force=True, reason=reason)
+        send_overwrite(shop.at(time), "MUG", 15, reason=reason)
     shop.at(12)
     assert not doubt(DATED, f"1,MUG,3,{hour(9)}")
     assert shop.mugs == 15
@@ -115,7 +116,7 @@ def test_undone_overwrite_causes_no_doubt(shop, doubt, tmp_path):
 
 def test_line_from_an_archived_time_gets_the_doubt(shop, doubt):
     archive_up_to(shop.at(1_000), shop.seq)
-    shop.set_on_hand("MUG", 15, force=True)
+    send_overwrite(shop, "MUG", 15)
     assert doubt("sku,quantity", "MUG,3", kind="receive", occurred_at=hour(-100))
 
 
@@ -125,7 +126,7 @@ def test_stock_list_behind_a_long_ledger_is_found_with_few_queries(shop, tmp_pat
     monkeypatch.setattr(overwrites, "_HISTORY_LINES_MIN", 0)
     for _ in range(1_100):
         shop.at(10).receive({"MUG": 1})
-    shop.at(11).execute([calls.set_on_hand(sku, 100, force=True) for sku in skus])
+    shop.at(11).execute([overwrite_call(sku, 100) for sku in skus])
     backend = backend_of(shop)
     query = backend.query
     queries = []

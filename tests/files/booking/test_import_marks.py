@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 from support.files.order_imports import PLAIN, STATUS, OrderImportStore, counts
+from support.overwrites import send_overwrite
 
 from distinv import ImportReport, calls
 from distinv.files.orders.ledger import order_key
@@ -108,7 +109,7 @@ def test_undo_keeps_a_correction_that_has_the_imports_note(
     shop: OrderImportStore, kind: str, sku: str
 ) -> None:
     import_id = load(shop, kind, "sku,quantity", "A,90", "B,90").import_id
-    shop.set_on_hand(sku, 70, force=True, note=f"import {import_id}")
+    send_overwrite(shop, sku, 70, note=f"import {import_id}")
     shop.undo_import(import_id)
     assert (shop.available("A"), shop.available(sku)) == (100, 70)
 
@@ -215,6 +216,6 @@ def test_undo_of_orders_keeps_earlier_receipts_that_are_numbered_from_1(
 def test_undo_takes_a_batch_that_overtakes_the_parts_of_a_split_one(shop: OrderImportStore) -> None:
     no_op = [calls.adjust({"A": units}, reason="split", note="import shop") for units in (1, -1)]
     shop.execute(no_op, idempotency_key="shop:1")
-    shop.set_on_hand("B", 7, force=True, note="top shelf", idempotency_key="shop:2")
+    send_overwrite(shop, "B", 7, note="top shelf", idempotency_key="shop:2")
     shop.undo_import("shop")
     assert shop.sold() == [0, 0, 0]

@@ -7,6 +7,7 @@ import pytest
 from attrs import astuple
 from support.dated_shop import DatedShop, hour
 from support.files.text_imports import TextImporter
+from support.overwrites import send_overwrite
 from support.sweeps import sweep
 
 from distinv import InvalidRequest, Line, Rejected
@@ -55,7 +56,7 @@ class Story:
             case 8:
                 shop.backorder({sku: units}, location=location)
             case 3:
-                shop.set_on_hand(sku, units, location=location, force=True)
+                send_overwrite(shop, sku, units, location=location)
             case 4 | 5:
                 self.stocktake = self.stocktake or shop.open_count()
                 shop.record_count(self.stocktake, {sku: units})

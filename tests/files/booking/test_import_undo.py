@@ -12,6 +12,7 @@ import anyio
 import pytest
 from support.checked_store import DAY_US, Clock, intercept
 from support.inventory.archiving import archive_up_to
+from support.overwrites import send_overwrite
 
 from distinv import (
     AlreadyExists,
@@ -347,7 +348,7 @@ def test_level_that_was_set_or_counted_since_keeps_its_stock(
     count = shop.open_count().id
     shop.record_count(count, {"B": 11})
     applied = shop.apply_count(count).seq
-    fix = shop.set_on_hand("C", 10, force=True).seq
+    fix = send_overwrite(shop, "C", 10).seq
     assert [each.reason.partition(" by ")[2] for each in shop.undo_import(wrong).remaining] == [
         f"import {later}",
         f"seq {fix}",

@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 from support.files.order_imports import PLAIN, OrderImportStore, counts
+from support.overwrites import send_overwrite
 
 from distinv import ImportReport, StatusCount
 
@@ -110,7 +111,7 @@ def test_removed_line_adds_nothing_to_a_count(
 def test_removed_line_adds_nothing_to_a_later_stock_list(shop, options):
     shop.load(SHOPIFY, WAITING)
     shop.wait(3_600)
-    shop.set_on_hand("A", 100, force=True)
+    send_overwrite(shop, "A", 100)
     report = shop.load(SHOPIFY, WITHOUT_A, **options)
     assert any("a stock list has followed" in note for note in report.notes)
     assert shop.sold() == [0, 3, 0]

@@ -137,7 +137,7 @@ class ShelfSimulation:
     def make_a_mistake(self, key: Key, quantity: int) -> None:
         def enter(**options: Any) -> None:
             seq = command({key[0]: quantity}, **options).seq
-            self.paperwork.append(partial(self.store.reverse, seq))
+            self.paperwork.append(partial(self.store.reverse, seq, reason="correction"))
 
         command = self.random.choice(
             [
@@ -169,9 +169,8 @@ class ShelfSimulation:
     def reverse_later(self, seq: int, times: int) -> None:
         """Reverse a command, then that reversal, and so on."""
         if times:
-            self.paperwork.append(
-                lambda: self.reverse_later(self.store.reverse(seq).seq, times - 1)
-            )
+            correct = partial(self.store.reverse, seq, reason="correction")
+            self.paperwork.append(lambda: self.reverse_later(correct().seq, times - 1))
 
     def miscount(self, key: Key, quantity: int) -> None:
         wrong, times = self.shelf[key] + quantity - 5, self.random.choice([1, 1, 1, 3])

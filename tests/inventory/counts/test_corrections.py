@@ -4,6 +4,7 @@ from datetime import UTC, datetime
 
 import pytest
 from support.inventory.inventory_kit import CheckedStore
+from support.overwrites import send_overwrite
 
 from distinv import IdempotencyKeyReused, Line, Receipt, Rejected, calls
 from distinv.credentials import make_claims
@@ -52,13 +53,13 @@ def test_count_that_is_older_than_the_last_one_is_superseded(stocked: CheckedSto
 def test_nothing_can_be_added_to_a_superseded_line(stocked: CheckedStore) -> None:
     count = stocked.open_count()
     stocked.record_count(count, {"MUG": 9})
-    stocked.set_on_hand("MUG", 8, force=True)
+    send_overwrite(stocked, "MUG", 8)
     with pytest.raises(Rejected, match="Count all its shelves again"):
         stocked.record_count(count, {"MUG": 1}, add=True)
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("reason", "on_hand"), [(None, 7), ("correction", 7), ("refund", 10)])
+@pytest.mark.parametrize(("reason", "on_hand"), [("correction", 7), ("returned", 10)])
 def test_reason_tells_whether_a_counted_sale_comes_back(stocked, reason, on_hand) -> None:
     sale = stocked.purchase({"MUG": 3})
     counted(stocked, 7)
@@ -70,7 +71,9 @@ def test_rest_of_a_partly_returned_sale_comes_back_after_a_count(stocked: Checke
     sale = stocked.purchase({"MUG": 3})
     stocked.reverse(sale.seq, {"MUG": 1})
     counted(stocked, 8)
-    assert stocked.reverse(sale.seq).levels[0].on_hand == 10
+    with pytest.raises(Rejected, match="'returned'"):
+        stocked.reverse(sale.seq)
+    assert stocked.reverse(sale.seq, reason="returned").levels[0].on_hand == 10
 
 
 @pytest.mark.slow

@@ -10,12 +10,14 @@ import pytest
 from support.checked_store import ClockedStore
 from support.inventory.archiving import archive_up_to
 from support.inventory.inventory_kit import Log, outcome
+from support.overwrites import send_overwrite
 
 from distinv import AlreadyExists, QuantityExceeded, Rejected, calls
 from distinv.inventory.apply import counting, timeline
 from distinv.inventory.protocol.rejections import Reason
 from distinv.model import datetime_of
 from distinv.wire.batch import ClusterSettings
+from distinv.wire.versions import Since
 
 
 def mugs_in(shop):
@@ -113,7 +115,7 @@ def test_late_shipment_of_a_backorder_needs_no_stock_if_a_count_contains_it(shop
 
 def test_count_before_an_overwrite_is_superseded_and_cannot_be_reversed(shop, count):
     seq, then = count(28), shop.moment()
-    overwrite = shop.set_on_hand("MUG", 7, force=True).seq
+    overwrite = send_overwrite(shop, "MUG", 7).seq
     with pytest.raises(Rejected, match="Count it again"):
         shop.reverse(seq)
     hidden = count(3, then)
@@ -128,7 +130,7 @@ def test_count_before_an_overwrite_is_superseded_and_cannot_be_reversed(shop, co
 def test_overwritten_line_without_a_variance_does_not_prevent_a_reversal(shop):
     shop.record_count(sheet := shop.open_count(), {"MUG": 5, "CUP": 20})
     seq = shop.apply_count(sheet).seq
-    shop.set_on_hand("CUP", 7, force=True)
+    send_overwrite(shop, "CUP", 7)
     shop.reverse(seq)
     assert (mugs_in(shop), shop.available("CUP")) == (20, 7)
 
@@ -271,7 +273,7 @@ def test_reversal_of_ordinary_movements_needs_no_search(shop, count):
     count(12)
     later_sale = shop.purchase({"MUG": 1})
     with patch.object(counting, "resolve", wraps=counting.resolve) as resolve:
-        shop.reverse(sale)
+        shop.reverse(sale, reason="correction")
         shop.reverse(later_sale)
     assert (resolve.call_count, mugs_in(shop), shop.available("CUP")) == (0, 12, 20)
 
@@ -337,7 +339,8 @@ def test_restoring_allowances_is_within_the_budget(shop, monkeypatch):
 def test_return_replaces_a_plain_reversal_that_restocked_nothing(shop, count):
     sale = shop.purchase({"MUG": 3}).seq
     count(17)
-    shop.reverse(sale)
+    with patch.object(Since, "REASON_AFTER_COUNT", 99):  # Older protocols accept this call.
+        shop.reverse(sale)
     assert mugs_in(shop) == 17
     shop.reverse(sale, {"MUG": 1}, reason="returned")
     shop.reverse(sale, reason="returned")
@@ -530,9 +533,9 @@ def test_renaming_an_item_does_not_make_its_history_more_expensive(shop, count, 
 @pytest.mark.parametrize("reason", ["count", "correction"])
 def test_receipt_lists_a_superseded_set_on_hand_also_when_it_is_replayed(shop, reason):
     about = {"reason": "count", "occurred_at": shop.moment(), "idempotency_key": "monday"}
-    assert not shop.set_on_hand("MUG", 20, force=True, reason=reason).superseded
+    assert not send_overwrite(shop, "MUG", 20, reason=reason).superseded
     for _ in range(2):
-        (line,) = shop.set_on_hand("MUG", 18, force=True, **about).superseded
+        (line,) = send_overwrite(shop, "MUG", 18, **about).superseded
         assert (line.sku, line.counted, line.superseded, mugs_in(shop)) == ("MUG", 18, True, 20)
 
 

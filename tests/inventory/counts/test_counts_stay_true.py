@@ -7,6 +7,7 @@ from datetime import datetime, timedelta
 
 import pytest
 from support.inventory.inventory_kit import CheckedStore, on_hand
+from support.overwrites import send_overwrite
 
 from distinv import (
     AlreadyExists,
@@ -92,7 +93,7 @@ def test_any_set_on_hand_supersedes_a_line(
     shop: CheckedStore, reason: str | None, quantity: int
 ) -> None:
     count = recorded(shop, A=13)
-    shop.set_on_hand("A", quantity, force=True, reason=reason)
+    send_overwrite(shop, "A", quantity, reason=reason)
     assert [line.sku for line in shop.apply_count(count).superseded] == ["A"]
     assert on_hand(shop) == quantity
 
@@ -100,7 +101,7 @@ def test_any_set_on_hand_supersedes_a_line(
 @pytest.mark.slow
 def test_recording_again_revives_a_superseded_line(shop: CheckedStore) -> None:
     count = recorded(shop, A=13)
-    shop.set_on_hand("A", 12, force=True)
+    send_overwrite(shop, "A", 12)
     shop.record_count(count, {"A": 11})
     assert not shop.apply_count(count).superseded
     assert on_hand(shop) == 11
@@ -149,7 +150,7 @@ def test_set_on_hand_is_a_physical_count_only_with_that_reason(
     shop: CheckedStore, reason: str | None, expected: int
 ) -> None:
     sold = an_hour_ago(shop)
-    shop.set_on_hand("A", 8, force=True, reason=reason)
+    send_overwrite(shop, "A", 8, reason=reason)
     shop.purchase({"A": 2}, occurred_at=sold)
     assert on_hand(shop) == expected
 
@@ -313,7 +314,7 @@ def test_commitments_are_blamed_only_if_there_are_some(shop: CheckedStore) -> No
         lambda store, count: store.record_count(count, {"A": 1}, add=True),
         lambda store, count: store.remove_from_count(count, ["A"]),
         lambda store, count: counted(store, A=3),
-        lambda store, count: store.set_on_hand("A", 3, force=True),
+        lambda store, count: send_overwrite(store, "A", 3),
     ],
 )
 def test_stocktake_that_changed_after_its_review_is_not_applied(store: CheckedStore, change):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 from support.counting_shop import CountingShop, at
 from support.inventory.archiving import archive_up_to
+from support.overwrites import send_overwrite
 
 from distinv import InvalidRequest, InventoryStore, VersionMismatch
 from distinv.api import calls, query_builders
@@ -40,7 +41,7 @@ def test_only_valid_counts_of_the_location_are_left_out(shop, monkeypatch, searc
     shop.reverse(shop.apply_count(stocktake(shop, "BE", hour=12)).seq)
     shop.put_location("back")
     stocktake(shop, "F", location="back")
-    shop.set_on_hand("G", 7, force=True)
+    send_overwrite(shop, "G", 7)
     count = stocktake(shop, "H", hour=7)
     assert uncounted(shop, count) == "DEFG"
     assert uncounted(shop, count, hour=11) == "ABCDEFG"

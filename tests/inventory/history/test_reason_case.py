@@ -2,14 +2,9 @@
 
 from __future__ import annotations
 
-from datetime import timedelta
-
 import pytest
 from support.inventory.history_kit import History, count, overwrite, receive, reverse, sell
 from support.inventory.inventory_kit import outcome
-
-from distinv import InventoryStore, calls
-from distinv.model import datetime_of
 
 
 def back_dated_count(history, spell):
@@ -103,13 +98,3 @@ def test_ledger_keeps_the_spelling_of_a_reason_that_does_not_decide_the_stock():
     ):
         (effect,) = history.record(history.run(call)).effects
         assert effect.about == call.operations[0].about
-
-
-@pytest.mark.parametrize(("reason", "warns"), [("Count", False), ("Recount", True)])
-def test_capitalized_count_gets_no_warning_of_an_unused_time(caplog, reason, warns):
-    now_us = 20_000 * 86_400_000_000
-    with InventoryStore(clock=lambda: now_us) as store:
-        store.execute([calls.put_item("MUG"), receive(5)])
-        earlier = datetime_of(now_us) - timedelta(hours=1)
-        store.set_on_hand("MUG", 1, force=True, reason=reason, occurred_at=earlier)
-    assert ("did not use occurred_at" in caplog.text) == warns

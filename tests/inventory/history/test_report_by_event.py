@@ -13,6 +13,7 @@ import pytest
 from attrs import define, evolve
 from support.inventory.history_kit import History
 from support.inventory.past_stock import PastStockStore
+from support.overwrites import send_overwrite
 
 from distinv import InvalidRequest, InventoryStore, Line, StorageError, calls
 from distinv.api import paging
@@ -247,7 +248,7 @@ def test_count_closes_its_year_although_a_feed_has_overwritten_it(shop, report):
     shop.receive({"A": 100})
     year_end = shop.wait(DAY_S)
     shop.wait(DAY_S)
-    shop.set_on_hand("A", 80, force=True)
+    send_overwrite(shop, "A", 80)
     count(shop, 90, year_end)
     assert report(shop, until=year_end)[0]["closing"] == 90
     assert report(shop, since=year_end + TICK) == row(opening=90, adjusted=-10, closing=80)
@@ -257,7 +258,7 @@ def test_sale_entered_after_a_feed_ends_at_the_real_stock(shop, report):
     shop.receive({"A": 100})
     sold_at = shop.wait(DAY_S)
     fed_at = shop.wait(DAY_S)
-    shop.set_on_hand("A", 95, force=True)
+    send_overwrite(shop, "A", 95)
     shop.wait(DAY_S)
     shop.purchase({"A": 5}, occurred_at=sold_at)
     assert report(shop, until=fed_at) == row(received=100, sold=5, closing=95)
@@ -270,20 +271,21 @@ def test_punctual_count_does_not_change_a_closed_period_with_a_feed(shop, report
     delivery = shop.receive({"A": 100})
     earlier = shop.wait(DAY_S)
     shop.wait(DAY_S)
-    shop.set_on_hand("A", 20, force=True)
+    send_overwrite(shop, "A", 20)
     shop.wait(DAY_S)
     if paperwork == "late sale":
         shop.purchase({"A": 5}, occurred_at=earlier)
     elif paperwork == "correction":
         shop.reverse(delivery, {"A": 5})
     else:
-        shop.set_on_hand("A", 15, force=True, occurred_at=earlier)
+        send_overwrite(shop, "A", 15, occurred_at=earlier)
     until = shop.wait(DAY_S)
     closed = report(shop, until=until)
     shop.wait(DAY_S)
-    count(shop, 15)
+    stock = 20 if paperwork == "correction" else 15  # The feed absorbs a correction.
+    count(shop, stock)
     assert report(shop, until=until) == closed
-    assert report(shop, since=until + TICK) == row(opening=15, closing=15)
+    assert report(shop, since=until + TICK) == row(opening=stock, closing=stock)
 
 
 @pytest.mark.slow

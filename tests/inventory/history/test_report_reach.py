@@ -8,6 +8,7 @@ from random import Random
 
 import pytest
 from support.inventory.past_stock import PastStockStore
+from support.overwrites import send_overwrite
 
 from distinv.api.history.movements import MovementReader
 from distinv.errors import InvalidRequest, Refused
@@ -55,7 +56,7 @@ class RandomShop:
             case "count":
                 shop.set_on_hand(sku, lines[sku], reason="count", force=True, occurred_at=at)
             case "set":
-                shop.set_on_hand(sku, lines[sku], force=True, occurred_at=at)
+                send_overwrite(shop, sku, lines[sku], occurred_at=at)
             case "record":
                 self.stocktakes.append(shop.open_count())
                 shop.record_count(self.stocktakes[-1], lines, occurred_at=at)
@@ -66,7 +67,7 @@ class RandomShop:
             case "return":
                 shop.reverse(earlier, {sku: 1}, reason="returned", occurred_at=at)
             case "unit":
-                shop.set_on_hand(sku, 0, force=True)
+                send_overwrite(shop, sku, 0)
                 shop.put_item(sku, unit=random.choice(["kg", "m"]), scale=random.randrange(2))
             case "rename":
                 item = shop.get_item(sku)
@@ -116,7 +117,7 @@ def commands_read(days, paperwork, path):
             if paperwork == "counts" and day % 5 == 0:
                 shop.set_on_hand("A", 500, reason="count", force=True)
             if paperwork == "feed":
-                shop.set_on_hand("A", 500, force=True)
+                send_overwrite(shop, "A", 500)
         if paperwork == "correction":
             shop.reverse(sales[-25], reason="correction")
         whole = exported_from_whole_history(shop, path, since=now - 10 * DAY)
@@ -138,14 +139,15 @@ def test_report_reads_no_more_in_an_older_shop(paperwork, tmp_path):
     assert commands_read(50, paperwork, path) == commands_read(150, paperwork, path)
 
 
-def test_report_has_the_partial_correction_of_a_count_before_a_plain_set(tmp_path):
-    with PastStockStore(protocol=NEWEST_PROTOCOL) as shop:
+@pytest.mark.parametrize(("protocol", "stock"), [(9, 31), (10, 30)])
+def test_report_has_the_partial_correction_of_a_count_before_a_plain_set(tmp_path, protocol, stock):
+    with PastStockStore(protocol=protocol) as shop:
         shop.receive({"A": 50})
         count = shop.set_on_hand("A", 40, reason="count", force=True)
-        shop.set_on_hand("A", 30, force=True)
+        send_overwrite(shop, "A", 30)
         shop.reverse(count, {"A": 1}, reason="correction")
-        assert shop.available("A") == 31
+        assert shop.available("A") == stock
         until = shop.wait(DAY_S)
         shop.wait(DAY_S)
-        shop.set_on_hand("A", 5, force=True)
-        assert exported(shop, tmp_path / "report.csv", until=until).endswith(",31\n")
+        send_overwrite(shop, "A", 5)
+        assert exported(shop, tmp_path / "report.csv", until=until).endswith(f",{stock}\n")

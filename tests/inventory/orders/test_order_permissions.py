@@ -60,7 +60,7 @@ def test_sell_is_not_enough_to_reverse_anything_else(shop: InventoryStore) -> No
         calls.set_on_hand("MUG", 9, force=True),
         calls.transfer(ONE, "main", "north"),
         calls.execute([calls.record_count(COUNT, {"MUG": 9}), calls.apply_count(COUNT)]),
-        calls.reverse(sale),
+        calls.reverse(sale, reason="correction"),
         calls.reserve(ONE),
     ]
     for seq in [*[shop.execute([each]).seq for each in others], shop.seq + 1]:

@@ -58,7 +58,7 @@ def test_redone_set_on_hand_supersedes_a_revived_stocktake_line_again():
     both.run("receive", lines={"A": 9})
     both.run("open_count")
     both.run("record_count", count=1, lines={"A": 7})
-    overwrite = both.run("set_on_hand", sku="A", quantity=4, force=True)
+    overwrite = both.run("overwrite", sku="A", quantity=4)
     undo = both.run("reverse", seq=overwrite["seq"])
     assert not both.model.query("get_count", count=1)["lines"][0]["superseded"]
 
@@ -71,7 +71,7 @@ def test_redone_set_on_hand_supersedes_a_revived_stocktake_line_again():
 def test_earlier_shelf_dates_its_line_unless_it_is_superseded():
     both = StoreAndModel()
     both.run("put_item", sku="A")
-    opening = both.run("set_on_hand", sku="A", quantity=9, force=True)
+    opening = both.run("overwrite", sku="A", quantity=9)
     both.run("purchase", lines={"A": 2})
     both.run("open_count")
     for time in None, datetime_of(opening["at"] + 1), LONG_AGO:

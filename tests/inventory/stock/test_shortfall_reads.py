@@ -7,6 +7,7 @@ from hashlib import sha256
 
 import pytest
 from support.inventory.inventory_kit import DAY_US, CheckedStore, Clock
+from support.overwrites import send_overwrite
 
 from distinv import Change, InsufficientStock, InventoryStore, UnknownLocation, calls
 from distinv.api import query_builders
@@ -143,7 +144,7 @@ def test_open_orders_are_blamed_only_if_ending_them_would_help(short: CheckedSto
     with pytest.raises(InsufficientStock, match="because open orders"):
         short.adjust("CUP", -2)
     with pytest.raises(InsufficientStock, match="because open orders"):
-        short.set_on_hand("CUP", 0, force=True)
+        send_overwrite(short, "CUP", 0)
     with pytest.raises(InsufficientStock) as raised:
         short.adjust("CUP", -3)
     assert "because open orders" not in str(raised.value)
@@ -157,19 +158,6 @@ def warnings():
     collector.reset(token)
 
 
-def test_absorbed_reversal_of_a_short_sale_advises_a_return(warnings: list[str]) -> None:
-    clock = Clock()
-    with InventoryStore(clock=clock) as store:
-        store.put_item("MUG")
-        sale = store.ship({"MUG": 2}, happened=True)
-        clock.now_us += DAY_US
-        store.set_on_hand("MUG", 4, reason="count", force=True)
-        store.reverse(sale)
-        (warning,) = warnings
-        assert f'reverse({sale.seq}, reason="returned")' in warning
-        assert store.reverse(sale, reason="returned").levels[0].on_hand == 6
-
-
 def test_shortfall_entry_is_no_movement_after_an_unused_time(warnings: list[str]) -> None:
     clock = Clock()
     with InventoryStore(clock=clock) as store:
@@ -178,5 +166,5 @@ def test_shortfall_entry_is_no_movement_after_an_unused_time(warnings: list[str]
         stated_at = datetime_of(clock.now_us + 2 * DAY_US)
         clock.now_us += 3 * DAY_US
         store.ship({"MUG": 2}, occurred_at=sold_at, happened=True)
-        store.set_on_hand("MUG", 4, reason="other", occurred_at=stated_at, force=True)
+        send_overwrite(store, "MUG", 4, reason="other", occurred_at=stated_at)
     assert warnings == []

@@ -5,6 +5,7 @@ from datetime import timedelta
 import pytest
 from msgspec.structs import replace
 from support.dated_shop import DatedShop, hour
+from support.overwrites import overwrite_call, send_overwrite
 
 from distinv import (
     CountBelowCommitted,
@@ -105,7 +106,7 @@ def test_expiry_pays_off_a_shortfall_under_its_own_seq(shop):
 @pytest.mark.parametrize("quantity", [0, 3])
 def test_new_figure_ends_a_shortfall_and_its_undo_restores_it(shop, reason, quantity):
     sell(shop, 25)
-    receipt = shop.at(9).set_on_hand("MUG", quantity, force=True, reason=reason)
+    receipt = send_overwrite(shop.at(9), "MUG", quantity, reason=reason)
     assert mugs(shop) == (quantity, 0)
     shop.reverse(receipt)
     assert mugs(shop) == (0, 5)
@@ -219,7 +220,7 @@ def test_happened_must_be_a_bool(value):
 
 def test_only_a_movement_can_have_happened():
     about = commands.Metadata(occurred=commands.Happened(None))
-    (overwrite,) = calls.set_on_hand("MUG", 1, force=True).operations
+    (overwrite,) = overwrite_call("MUG", 1).operations
     command = commands.Command((replace(overwrite, about=about),))
     with pytest.raises(InvalidRequest, match="Only a movement"):
         commands.decode_command_untrusted(commands.encode_command(command))
@@ -257,7 +258,7 @@ def test_order_whose_units_a_van_took_can_follow_them(shop):
 
 def sales_that_a_late_count_can_pass(stock):
     with DatedShop() as store:
-        store.set_on_hand("MUG", stock, force=True)
+        send_overwrite(store, "MUG", stock)
         stocktake = store.at(10).open_count()
         for sales in range(100):
             try:

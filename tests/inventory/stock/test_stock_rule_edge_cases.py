@@ -2,6 +2,7 @@
 
 import pytest
 from support.inventory.history_kit import History, count
+from support.overwrites import overwrite_call
 
 from distinv import calls
 from distinv.inventory.protocol.rejections import Reason
@@ -56,7 +57,7 @@ def test_all_counts_of_protocol_3_can_be_withdrawn_although_it_remembered_only_t
 def test_open_line_is_superseded_again_when_a_set_on_hand_is_restored():
     shop = History()
     stocktake = shop.stocktake(7)
-    overwrite = shop.run(calls.set_on_hand("MUG", 4, force=True))
+    overwrite = shop.run(overwrite_call("MUG", 4))
     undo = shop.run(calls.reverse(overwrite))
     shop.run(calls.reverse(undo))
     applied = shop.accepted(calls.apply_count(stocktake))
@@ -67,7 +68,7 @@ def test_open_line_is_superseded_again_when_a_set_on_hand_is_restored():
 def test_superseded_line_stays_superseded_after_an_unrelated_correction():
     shop = History()
     stocktake = shop.stocktake(7)
-    shop.run(calls.set_on_hand("MUG", 4, force=True))
+    shop.run(overwrite_call("MUG", 4))
     shop.run(calls.reverse(shop.run(calls.receive({"MUG": 1}))))
     shop.run(calls.apply_count(stocktake))
     assert shop.mugs() == 4
@@ -76,7 +77,7 @@ def test_superseded_line_stays_superseded_after_an_unrelated_correction():
 def test_superseded_line_of_a_deleted_item_does_not_block_its_stocktake():
     shop = History()
     stocktake = shop.stocktake(7, CUP=1)
-    shop.run(calls.set_on_hand("CUP", 0, force=True))
+    shop.run(overwrite_call("CUP", 0))
     shop.run(calls.delete_item("CUP"))
     shop.run(calls.apply_count(stocktake))
     assert shop.mugs() == 7

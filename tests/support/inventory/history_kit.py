@@ -22,6 +22,7 @@ from distinv.wire.shared_limits import encode_limits
 from support.inventory.archiving import archive_call
 from support.inventory.inventory_kit import DAY_US, Log, outcome
 from support.inventory.tampering import tamper
+from support.overwrites import overwrite_call
 
 HOUR_US = 3_600 * SECOND
 
@@ -31,7 +32,7 @@ def count(units: int, at: datetime | None = None, sku: str = "MUG", **options: A
 
 
 def overwrite(units: int, sku: str = "MUG", **options: Any) -> Call[Any]:
-    return calls.set_on_hand(sku, units, force=True, **options)
+    return overwrite_call(sku, units, **options)
 
 
 def receive(units: int, at: datetime | None = None, **options: Any) -> Call[Any]:

@@ -385,21 +385,3 @@ async def test_replayed_execute_warns_of_a_released_reservation(call):
     await call("POST", "/reservations/1/release", {})
     again = await call("POST", "/execute", order, idempotency_key="order")
     assert "no units are reserved" in again.headers["distinv-warning"]
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize(("path", "verb"), [("/receive", "remove"), ("/ship", "restock")])
-async def test_doubtful_reversal_has_a_warning_header(call, path, verb):
-    original = await call("POST", path, {"lines": {"MUG": 1}})
-    count = {"on_hand": 5, "force": True, "reason": "count"}
-    assert (await call("PUT", "/levels/MUG", count)).status == 200
-    reversal = await call("POST", f"/reverse/{original.json['seq']}", {})
-    assert f"did not {verb} 'MUG'" in reversal.headers["distinv-warning"]
-
-
-@pytest.mark.slow
-async def test_doubtful_reversal_in_an_execute_has_a_warning_header(call):
-    delivery = await call("POST", "/receive", mugs(1))
-    await call("PUT", "/levels/MUG", {"on_hand": 5, "force": True, "reason": "count"})
-    undo = await call("POST", "/execute", {"ops": [{"op": "reverse", "seq": delivery.json["seq"]}]})
-    assert undo.headers["distinv-warning"].count("did not remove 'MUG'") == 1

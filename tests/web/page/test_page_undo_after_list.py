@@ -1,8 +1,9 @@
-"""The page asks before it undoes a booking whose stock a stock list has replaced."""
+"""The page undoes a booking without changing a figure that a stock list has set since."""
 
 from __future__ import annotations
 
 import pytest
+from support.overwrites import send_overwrite
 from support.web.asgi_shop import on_hand
 
 from distinv.testing import jumping_clock
@@ -15,13 +16,18 @@ def anyio_backend():
     return jumping_clock("asyncio")
 
 
-async def test_undo_after_a_stock_list_needs_a_confirmation(shop):
+async def test_undo_of_a_delivery_leaves_the_figure_of_a_stock_list(shop):
     seq = (await shop.client.receive({"MUG": 5})).seq
-    await shop.client.set_on_hand("MUG", 20, force=True)
-    question = await shop.post(f"/ui/undo?seq={seq}")
-    assert b"has replaced the stock since this booking" in question.body
-    assert b'name="overwritten" value="yes"' in question.body
+    await send_overwrite(shop.client, "MUG", 20)
+    assert (await shop.post(f"/ui/undo?seq={seq}")).status == 303
     assert await on_hand(shop) == 20
-    answer = await shop.post(f"/ui/undo?seq={seq}", returned="no", overwritten="yes")
-    assert answer.status == 303
-    assert await on_hand(shop) == 15
+
+
+@pytest.mark.parametrize(("answer", "expected"), [("yes", 22), ("no", 20)])
+async def test_undo_of_a_sale_after_a_stock_list_asks_if_goods_came_back(shop, answer, expected):
+    await shop.client.receive({"MUG": 5})
+    seq = (await shop.client.ship({"MUG": 2})).seq
+    await send_overwrite(shop.client, "MUG", 20)
+    assert b"Did the goods come back?" in (await shop.post(f"/ui/undo?seq={seq}")).body
+    assert (await shop.post(f"/ui/undo?seq={seq}", returned=answer)).status == 303
+    assert await on_hand(shop) == expected

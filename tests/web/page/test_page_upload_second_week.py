@@ -5,6 +5,7 @@ from __future__ import annotations
 from datetime import timedelta
 
 import pytest
+from support.overwrites import send_overwrite
 from support.web.asgi_shop import running_page
 from support.web.markup import text_of
 from support.web.tab import Tab
@@ -79,7 +80,7 @@ async def test_sales_that_are_booked_after_the_preview_are_asked_about(tab, clie
 
 @pytest.mark.parametrize("reason", ["count", "correction"])
 async def test_undated_sales_after_a_list_get_a_notice(tab, client, reason):
-    await client.set_on_hand("MUG", 40, reason=reason, force=True)
+    await send_overwrite(client, "MUG", 40, reason=reason)
     assert UNDATED not in await tab.upload("reference,sku,quantity\n1,CUP,2\n", "orders")
     await tab.upload("reference,sku,quantity\n1,MUG,25\n", "orders")
     assert UNDATED in above_buttons(tab)
@@ -111,7 +112,7 @@ async def test_preview_names_the_items_that_a_list_lacks(tab, client):
 
 
 async def test_doubt_with_a_single_answer_is_a_remark(tab, client):
-    await client.set_on_hand("MUG", 40, force=True)
+    await send_overwrite(client, "MUG", 40)
     await tab.upload("sku,quantity,occurred_at\nMUG,5,2020-03-13 12:00Z\n", "receive")
     assert "may already be in the stock" in above_buttons(tab)
     assert tab.text.count("may already be in the stock") == 1

@@ -1,0 +1,82 @@
+"""The reversal of a sale that a count contains must say whether goods moved."""
+
+from __future__ import annotations
+
+import pytest
+from support.dated_shop import DatedShop
+from support.inventory.history_kit import History, count, reverse, sell
+
+from distinv import InvalidRequest, calls
+from distinv.inventory.protocol.rejections import Reason
+
+UNCLEAR = [{}, {"reason": "mistake"}, {"units": 1, "reason": "too small"}, {"late": "apply"}]
+
+
+@pytest.fixture
+def history():
+    return History(protocol=10)
+
+
+@pytest.mark.parametrize("options", UNCLEAR)
+@pytest.mark.parametrize("kind", ["applied", "open", "before the entry"])
+def test_reverse_of_a_counted_sale_needs_one_of_three_reasons(history, options, kind):
+    sold_at = history.moment()
+    if kind == "before the entry":
+        history.run(count(8))
+    sale = history.run(sell(2, sold_at))
+    if kind == "applied":
+        history.run(count(8))
+    elif kind == "open":
+        history.stocktake(8)
+    assert history.rejection(reverse(sale, **options)) == Reason.REASON_NEEDED
+    assert history.mugs() == 8
+
+
+@pytest.mark.parametrize(
+    ("options", "expected"),
+    [
+        ({"reason": "returned"}, 10),
+        ({"reason": "Cancelled"}, 10),
+        ({"reason": "canceled"}, 10),
+        ({"reason": "correction"}, 8),
+        ({"units": 1}, 9),
+        ({"location": "main", "reason": "too small"}, 10),
+        ({"restock": False}, 8),
+    ],
+)
+def test_reverse_of_a_counted_sale_is_accepted_if_its_meaning_is_clear(history, options, expected):
+    sale = history.run(sell(2))
+    history.run(count(8))
+    history.run(reverse(sale, **options))
+    assert history.mugs() == expected
+
+
+@pytest.mark.parametrize("options", UNCLEAR[:2])
+def test_reverse_needs_no_reason_if_no_valid_count_contains_the_sale(history, options):
+    before_sale = history.moment()
+    sale = history.run(sell(2))
+    history.run(count(10, before_sale), count(1, sku="CUP"), count(1, location="back"))
+    history.run(reverse(history.run(count(3))))
+    history.open_stocktake("back")
+    history.run(reverse(sale, **options))
+    assert history.mugs() == 10
+
+
+def test_reverse_of_a_counted_sale_needs_no_reason_under_protocol_9():
+    history = History(protocol=9)
+    sale = history.run(sell(2))
+    history.run(count(8))
+    history.run(reverse(sale))
+    assert history.mugs() == 8
+    history.configure(10)
+    history.run(reverse(sale, reason="returned"))
+    assert history.mugs() == 10
+
+
+def test_reverse_of_a_reservation_names_its_version():
+    with DatedShop() as shop:
+        parcel = shop.fulfill(shop.reserve({"MUG": 2}, commit=True))
+        with pytest.raises(InvalidRequest, match=r"`\.version`"):
+            calls.reverse(parcel)
+        shop.reverse(parcel.version)
+        assert shop.mugs == 20
