@@ -20,12 +20,6 @@ if TYPE_CHECKING:
     from distinv.api.calls import CommandOptions as CommandOptions
     from distinv.api.json_values import to_json as to_json
     from distinv.api.query_builders import ReadOptions as ReadOptions
-    from distinv.api.warnings.ended_reservations import (
-        ReservationEndedWarning as ReservationEndedWarning,
-    )
-    from distinv.api.warnings.reopened_locations import (
-        LocationReopenedWarning as LocationReopenedWarning,
-    )
     from distinv.checkout import OrderStatus as OrderStatus
     from distinv.client.client import InventoryClient as InventoryClient
     from distinv.client.live import LiveStock as LiveStock
@@ -137,8 +131,6 @@ else:
         "distinv._util.version": "__version__",
         "distinv.api.calls": "CommandOptions",
         "distinv.api.json_values": "to_json",
-        "distinv.api.warnings.ended_reservations": "ReservationEndedWarning",
-        "distinv.api.warnings.reopened_locations": "LocationReopenedWarning",
         "distinv.api.query_builders": "ReadOptions",
         "distinv.store.inventory_store": "InventoryStore",
         "distinv.client.client": "InventoryClient",

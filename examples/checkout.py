@@ -11,7 +11,7 @@ import argparse
 import os
 import sys
 
-from distinv import DistinvError, Reservation
+from distinv import DistinvError, Reservation, ReservationClosed
 from distinv.sync import InventoryClient
 
 CLUSTER = os.environ.get("EXAMPLE_CLUSTER", "sandbox")
@@ -26,9 +26,13 @@ def show(step: str, reservation: Reservation) -> None:
 def check_out(inventory: InventoryClient, order: str, declined: bool, attempt: int) -> None:
     # The key is the attempt, and the reference is the order. A committed reservation cannot expire.
     key = f"{order}/attempt-{attempt}"
-    goods = inventory.reserve(BASKET, commit=True, reference=order, idempotency_key=key)
+    try:
+        goods = inventory.reserve(BASKET, commit=True, reference=order, idempotency_key=key)
+    except ReservationClosed as error:  # Another run of this attempt was declined.
+        print(f"reserve: the order is {error.state}")
+        return
     show("reserve", goods)
-    if goods.state != "committed":  # Another run has ended this attempt.
+    if goods.state == "fulfilled":  # Another run has completed this attempt.
         return
 
     # Call your payment provider here, with the same key, so that all runs get one answer.

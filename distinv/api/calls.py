@@ -17,7 +17,6 @@ import msgspec
 
 from distinv.api.arguments import metadata_of, with_defaults
 from distinv.api.builders import catalog, reservations, stock, stocktakes
-from distinv.api.builders.base import IMPLICIT_TRUE as IMPLICIT_TRUE
 from distinv.api.builders.base import Call as Call
 from distinv.api.builders.base import CommandOptions as CommandOptions
 from distinv.api.builders.base import checked_key
@@ -57,11 +56,12 @@ def execute(ops: Iterable[Call[Any]], **options: Unpack[CommandOptions]) -> Call
     Raises:
         DistinvError: An operation was rejected, so none was applied. This is the error of the first
             rejected operation, whose index is in `error.operation`.
+        ReservationClosed: The command was applied earlier under this idempotency key, and a
+            reservation that it made or committed has since been released or has expired.
     """
     common = metadata_of(options)
     commands.check_metadata(common)
     operations: list[Operation] = []
-    by_default: list[str] = []
     skus: list[tuple[int, str]] = []
     for call in ops:
         if not isinstance(call, Call):
@@ -72,13 +72,12 @@ def execute(ops: Iterable[Call[Any]], **options: Unpack[CommandOptions]) -> Call
             )
         skus += [(len(operations) + index, sku) for index, sku in call.receipt_skus]
         operations.extend(_with_defaults(operation, common) for operation in call.operations)
-        by_default += call.sellable_by_default
     key, command = options.get("idempotency_key"), Command(tuple(operations))
     if key is not None:
         key = checked_key(key)
     commands.check_command(command)
     stocktakes.check_count_times(operations)
-    return Call(command.operations, key, receipt_of, tuple(by_default), tuple(skus))
+    return Call(command.operations, key, receipt_of, tuple(skus))
 
 
 def _with_defaults(operation: Operation, common: Metadata) -> Operation:

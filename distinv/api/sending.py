@@ -2,7 +2,7 @@
 
 A method builds a `Call` with its builder in `calls`, and passes it to `send`. An ordinary order
 goes straight to `Backend.send`. The other branches handle count sheets, replayed results and
-warnings.
+the messages of some rejections.
 """
 
 from __future__ import annotations
@@ -14,13 +14,12 @@ from attrs import evolve
 from distinv.api import query_builders
 from distinv.api.arguments import Timeout
 from distinv.api.backend import Backend
-from distinv.api.builders.base import Call, with_outcome
+from distinv.api.builders.base import Call
 from distinv.api.count_sheets import is_sheet, record_sheet
 from distinv.api.refused_corrections import explain_sold_units
+from distinv.api.replayed_reservations import check_replayed_receipt, check_replayed_reservation
 from distinv.api.values import reading_replayed_result
-from distinv.api.warnings.ended_reservations import warn_if_ended, warn_of_ended_receipt
 from distinv.api.warnings.open_orders import explain_open_orders
-from distinv.api.warnings.reopened_locations import warn_if_reopened
 from distinv.errors import CountBelowCommitted, InsufficientStock
 from distinv.inventory.protocol import commands
 from distinv.model import Count, Receipt, Reservation
@@ -33,17 +32,13 @@ async def send(backend: Backend, call: Call[T], timeout: Timeout) -> T:
     try:
         if is_sheet(call):
             return cast(T, await record_sheet(backend, call, timeout))
-        if call.sellable_by_default:
-            value, accepted = await backend.send(with_outcome(call), timeout)
-            warn_if_reopened(call, accepted)
-        else:
-            value = await backend.send(call, timeout)
+        value = await backend.send(call, timeout)
     except (InsufficientStock, CountBelowCommitted) as error:
         await explain_open_orders(backend, call.operations, error, timeout)
         explain_sold_units(call.operations, error)
         raise
     if isinstance(value, Receipt) and value.replayed:
-        await warn_of_ended_receipt(backend, call.operations, value, timeout)
+        await check_replayed_receipt(backend, call.operations, value, timeout)
     if isinstance(value, (Reservation, Count)) and value.replayed:
         return cast(T, await _refreshed(backend, call, value, timeout))
     return value
@@ -65,5 +60,5 @@ async def _refreshed(
             count = await backend.query(query_builders.get_count(replayed.id, timeout=timeout))
             return evolve(count, replayed=True)
         current = await backend.query(query_builders.get_reservation(replayed.id, timeout=timeout))
-    warn_if_ended(call.operations, current)
+    check_replayed_reservation(call.operations, current)
     return evolve(current, replayed=True)

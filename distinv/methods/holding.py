@@ -13,7 +13,6 @@ from distinv.api.backend import backend_of
 from distinv.api.blocking import run_now
 from distinv.api.calls import CommandOptions
 from distinv.api.values import closed_error
-from distinv.api.warnings.delivery import collecting_warnings
 from distinv.errors import DistinvError, ReservationClosed
 from distinv.model import MAIN, Lines, Reservation
 
@@ -67,17 +66,16 @@ async def hold(
         ReservationClosed: The idempotency key was already used for a reservation that has since
             ended.
     """
-    with collecting_warnings([]):  # A reservation that has ended raises an error instead.
-        reservation = await inventory.reserve(
-            lines,
-            ttl=ttl,
-            location=location,
-            locations=locations,
-            split=split,
-            keep=keep,
-            commit=commit,
-            **options,
-        )
+    reservation = await inventory.reserve(
+        lines,
+        ttl=ttl,
+        location=location,
+        locations=locations,
+        split=split,
+        keep=keep,
+        commit=commit,
+        **options,
+    )
     _check_open(reservation)
     try:
         yield reservation
@@ -100,8 +98,7 @@ def blocking_hold(
     async def release(reservation: Reservation, **options: Any) -> None:
         inventory.release(reservation, **options)
 
-    with collecting_warnings([]):  # A reservation that has ended raises an error instead.
-        reservation = inventory.reserve(lines, **arguments)
+    reservation = inventory.reserve(lines, **arguments)
     _check_open(reservation)
     try:
         yield reservation
@@ -112,7 +109,7 @@ def blocking_hold(
 
 
 def _check_open(reservation: Reservation) -> None:
-    """Raise ReservationClosed if the key has replayed a reservation that has ended since."""
+    """Raise ReservationClosed if the key has replayed a reservation that is fulfilled."""
     if reservation.state not in ("held", "committed"):
         raise closed_error(reservation)
 

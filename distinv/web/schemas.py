@@ -12,7 +12,6 @@ from typing import Annotated, Any, Literal, Union, get_args, get_origin, get_typ
 import attrs
 import msgspec
 
-from distinv.api.calls import IMPLICIT_TRUE
 from distinv.api.history.names import ENTRY_KINDS
 from distinv.api.json_values import wide_ids
 from distinv.api.watching import KINDS
@@ -208,8 +207,6 @@ class Schemas:
 
 def _add_default(schema: dict[str, Any], default: object, *, is_query: bool) -> None:
     """Document a field's default in its schema, if the default is a plain value."""
-    if default is IMPLICIT_TRUE:
-        default = True
     if not isinstance(default, str | int | float):
         return
     if is_query:

@@ -140,7 +140,6 @@ def cancel(store):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("recipe", RECIPES.values(), ids=RECIPES)
-@pytest.mark.filterwarnings("ignore::distinv.ReservationEndedWarning")  # The declined checkout.
 def test_recipe_takes_effect_once(recipe):
     with shop() as (store, _):
         before = stock(store)

@@ -7,22 +7,55 @@ from typing import Any
 import pytest
 from support.inventory.inventory_kit import CheckedStore, intercept
 
+from distinv import calls
 from distinv.errors import NoLeader, OutcomeUnknown, ReservationClosed, ReservationExpired
 from distinv.inventory.protocol.queries import CountsQuery, ReservationsQuery
 
 MINUTE_US = 60 * 1_000_000
 
 
-@pytest.mark.filterwarnings("ignore::distinv.ReservationEndedWarning")
-def test_replayed_reserve_reports_that_the_reservation_has_expired(shop: CheckedStore) -> None:
+def test_replayed_reserve_raises_if_the_reservation_has_expired(shop: CheckedStore) -> None:
     """Reporting "held" would be wrong, because another customer has bought the units."""
     cart = shop.reserve({"A": 10}, ttl=600, idempotency_key="cart-7")
     assert (cart.state, cart.replayed) == ("held", False)
     shop.now.now_us += 11 * MINUTE_US
     shop.ship({"A": 10})
-    again = shop.reserve({"A": 10}, ttl=600, idempotency_key="cart-7")
-    assert (again.id, again.state, again.replayed) == (cart.id, "expired", True)
-    assert again.expires_at is None
+    with pytest.raises(ReservationExpired, match="new key"):
+        shop.reserve({"A": 10}, ttl=600, idempotency_key="cart-7")
+
+
+PROMISES = {
+    "reserve": lambda shop, **key: shop.reserve({"A": 1}, **key),
+    "reserve committed": lambda shop, **key: shop.reserve({"A": 1}, commit=True, **key),
+    "backorder": lambda shop, **key: shop.backorder({"C": 1}, **key),
+    "commit": lambda shop, **key: shop.commit(1, **key),
+    "first of an execute": lambda shop, **key: shop.execute(
+        [calls.reserve({"A": 1}), calls.reserve({"B": 1})], **key
+    ).reservations[0],
+    "commit in an execute": lambda shop, **key: shop.execute(
+        [calls.amend(1, {"A": 2}), calls.commit(1)], **key
+    ).reservations[0],
+}
+
+
+@pytest.mark.parametrize("promise", PROMISES.values(), ids=PROMISES)
+def test_replay_raises_once_its_reservation_is_released(shop: CheckedStore, promise: Any) -> None:
+    shop.reserve({"A": 1})
+    first = promise(shop, idempotency_key="order")
+    assert promise(shop, idempotency_key="order").id == first.id
+    for _ in range(2):  # The replay of a release promises nothing.
+        shop.release(first, idempotency_key="cancel")
+    with pytest.raises(ReservationClosed, match=f"reservation {first.id}, which is released"):
+        promise(shop, idempotency_key="order")
+
+
+def test_replayed_execute_ignores_reservations_that_it_did_not_promise(shop: CheckedStore) -> None:
+    old, reduced = shop.reserve({"A": 1}), shop.reserve({"A": 2})
+    swap = [calls.release(old), calls.release(reduced, {"A": 1}), calls.reserve({"B": 1})]
+    new = shop.execute(swap, idempotency_key="order").reservations[-1]
+    shop.release(reduced)
+    shop.fulfill(new)
+    assert shop.execute(swap, idempotency_key="order").replayed
 
 
 @pytest.mark.slow
@@ -57,12 +90,15 @@ def test_retry_raises_outcome_unknown_if_current_state_cannot_be_read(shop: Chec
 
     shop.reserve({"A": 1}, idempotency_key="cart-7")
     shop.open_count(idempotency_key="monday")
+    shop.execute([calls.reserve({"A": 1})], idempotency_key="cart-8")
     intercept(shop, "query", unreadable)
     with pytest.raises(OutcomeUnknown, match=r"was applied earlier.*nobody leads") as unknown:
         shop.reserve({"A": 1}, idempotency_key="cart-7")
     assert unknown.value.idempotency_key == "cart-7"
     with pytest.raises(OutcomeUnknown, match="was applied earlier"):
         shop.open_count(idempotency_key="monday")
+    with pytest.raises(OutcomeUnknown, match="was applied earlier"):
+        shop.execute([calls.reserve({"A": 1})], idempotency_key="cart-8")
 
 
 @pytest.mark.slow

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from datetime import datetime, timedelta
-from typing import Any, Generic, Literal, TypedDict, TypeVar, cast
+from typing import Any, Generic, Literal, TypedDict, TypeVar
 from uuid import UUID
 
 from attrs import evolve, frozen
@@ -21,15 +21,6 @@ from distinv.inventory.protocol.rules import LIMITS, is_text
 
 T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)
-
-
-class _ImplicitTrue(int):
-    def __repr__(self) -> str:
-        return "True"
-
-
-IMPLICIT_TRUE = cast(bool, _ImplicitTrue(True))
-"""A default value that equals True, but can be distinguished from an explicit `True`."""
 
 
 class CommandOptions(TypedDict, total=False):
@@ -86,8 +77,6 @@ class Call(Generic[T_co]):
     operations: tuple[Operation, ...]
     idempotency_key: str | None
     read: Callable[[Accepted, str | None], T_co]
-    sellable_by_default: tuple[str, ...] = ()
-    """Names of the locations for which the caller did not pass `sellable`."""
     receipt_skus: tuple[tuple[int, str], ...] = ()
     """The index of each operation that reverses a receipt, and a SKU that finds its partition."""
 

@@ -64,14 +64,15 @@ def reserve(
 
     Returns:
         The new reservation. If the idempotency key was already used, the original reservation is
-        returned in its current state. If it is released or expired, a `ReservationEndedWarning`
-        is issued.
+        returned in its current state.
 
     Raises:
         InsufficientStock: Too few units are available. The error lists every shortage.
         UnknownItem: An item does not exist.
         UnknownLocation: A location does not exist.
         InvalidLocation: A location is not sellable.
+        ReservationClosed: The idempotency key was already used for a reservation that has since
+            been released or has expired.
         Rejected: The open reservations would exceed `Limits.reservations_max` lines.
     """
     rows, location, ttl_us = rows_of(lines), text(location), duration_us("ttl", ttl)
@@ -119,6 +120,8 @@ def backorder(
         UnknownItem: An item does not exist.
         UnknownLocation: A location does not exist.
         InvalidLocation: A location is not sellable.
+        ReservationClosed: The idempotency key was already used for a reservation that has since
+            been released or has expired.
         Rejected: The open reservations would exceed `Limits.reservations_max` lines.
     """
     operation = commands.Backorder(

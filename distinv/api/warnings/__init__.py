@@ -4,4 +4,7 @@
 `open_orders.py` explains a rejection.
 `delivery.py` gets a warning to the caller, and `details.py` runs the queries that only improve a
 message.
+`corrections.py`, `overwritten.py` and `unused_times.py` each warn of one likely mistake, and
+`open_orders.py` explains a rejection. `delivery.py` gets a warning to the caller, and `details.py`
+runs the queries that only improve a message.
 """

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import argparse
-import sys
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -57,7 +56,7 @@ def _add_orders(commands: Commands) -> None:
     reserve = add_command(
         commands,
         "reserve",
-        partial(_send_and_warn, "reserve"),
+        sends("reserve", _show),
         "reserve units for a limited time (all lines or none)",
     )
     add_lines(reserve, "an item and the quantity to reserve")
@@ -73,7 +72,7 @@ def _add_orders(commands: Commands) -> None:
     backorder = add_command(
         commands,
         "backorder",
-        partial(_send_and_warn, "backorder"),
+        sends("backorder", _show),
         "order units that need not be in stock yet",
     )
     add_lines(backorder, "an item and the quantity to order")
@@ -96,7 +95,7 @@ def _add_changes(commands: Commands) -> None:
             ("extend", sends("extend", _show), "extend the deadline of a reservation"),
             (
                 "commit",
-                partial(_send_and_warn, "commit"),
+                sends("commit", _show),
                 "commit a reservation, so that it no longer expires",
             ),
             ("release", sends("release", _show), "cancel all or part of a reservation"),
@@ -149,17 +148,6 @@ def _add_ttl(parser: argparse._ActionsContainer) -> None:
         default="15m",
         help="time until the reservation expires, such as 90 (seconds), 15m, 2h or 7d",
     )
-
-
-def _send_and_warn(method: str, options: argparse.Namespace) -> int:
-    from distinv.api.warnings.delivery import collecting_warnings
-
-    warnings: list[str] = []
-    with collecting_warnings(warnings):
-        reservation = call(options, method)
-    for warning in warnings:
-        say(f"warning: {warning}", to=sys.stderr)
-    return _show(options, reservation)
 
 
 def _fulfill(options: argparse.Namespace) -> int:

@@ -86,7 +86,7 @@ def delete_item(state: State, sku: str, if_version: int | None = None) -> None:
 
 
 @command(lambda draw, state: {"name": draw.location(), "sellable": draw.one(None, True, False)})
-def put_location(state: State, name: str, sellable: bool | None = True) -> Row:
+def put_location(state: State, name: str, sellable: bool | None = None) -> Row:
     """Create or change a location. `sellable=None` leaves an existing location as it is."""
     if sellable is None:
         if name in state.locations:

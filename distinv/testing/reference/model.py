@@ -192,6 +192,22 @@ class ReferenceModel:
                 value = self.state.table(table).get(row["id"], row)
         return Result(receipt, value, first.subjects)
 
+    def has_lost_units(self, operations: Sequence[Operation], result: Result) -> bool:
+        """Return whether a client raises for a replay, because promised units are on sale again."""
+        names = {name for name, _ in operations}
+        if not result.replayed or names.isdisjoint(("reserve", "backorder", "commit")):
+            return False
+        changed = {arguments.get("reservation") for _, arguments in operations}
+        committed = {arguments["reservation"] for name, arguments in operations if name == "commit"}
+        first = {row["id"]: row for table, row in result.subjects if table == "reservations"}
+        for number, row in first.items():
+            is_promised = number in committed or number not in changed
+            was_open = row["state"] in ("held", "committed", "waiting")
+            is_lost = self.state.reservations[number]["state"] in ("released", "expired")
+            if is_promised and was_open and is_lost:
+                return True
+        return False
+
     def example(
         self, name: str, draw: Draw, wanted: Callable[[Operation], bool] = lambda operation: True
     ) -> list[Operation]:

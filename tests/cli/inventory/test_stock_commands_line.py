@@ -290,17 +290,16 @@ def test_parse_line_requires_a_number(text: str) -> None:
 
 
 @pytest.mark.slow
-def test_reopening_a_location_warns_unless_sellable_is_given(shop: CommandLine) -> None:
-    for flags, sellable, warns in (
-        (["--if-missing"], True, False),
-        (["--not-sellable"], False, False),
-        (["--if-missing"], False, False),
-        ([], True, True),
-        (["--not-sellable"], False, False),
-        (["--sellable"], True, False),
+def test_locations_put_reopens_a_location_only_with_sellable(shop: CommandLine) -> None:
+    for flags, sellable in (
+        ([], True),
+        (["--not-sellable"], False),
+        (["--if-missing"], False),
+        ([], False),
+        (["--sellable"], True),
+        ([], True),
     ):
-        put = shop("locations", "put", "returns", *flags, "--json")
-        assert (put.json["sellable"], "is now sellable" in put.err) == (sellable, warns)
+        assert shop("locations", "put", "returns", *flags, "--json").json["sellable"] == sellable
 
 
 @pytest.mark.slow

@@ -16,7 +16,6 @@ from distinv import (
     PartitionedClient,
     Rejected,
     ReservationClosed,
-    ReservationEndedWarning,
     Unavailable,
     calls,
 )
@@ -134,32 +133,10 @@ async def test_cancelled_block_on_partitions_releases_only_a_held_cart():
             assert (await shop.get_reservation(cart)).state == expected
 
 
-@pytest.mark.filterwarnings("error")
-def test_replay_of_a_released_reservation_warns_in_reserve_and_raises_in_hold(store):
-    for _ in range(2):
-        cart = store.reserve(VASE, idempotency_key="order")
-    for _ in range(2):
-        store.release(cart, idempotency_key="cancel")
-    with pytest.warns(ReservationEndedWarning, match="released") as caught:
-        store.reserve(VASE, idempotency_key="order")
-    assert caught[0].filename == __file__
+def test_hold_raises_for_the_key_of_a_released_reservation(store):
+    store.release(store.reserve(VASE, idempotency_key="order"))
     with pytest.raises(ReservationClosed), store.hold(VASE, idempotency_key="order"):
         pass
-
-
-def test_replayed_execute_warns_once_its_reservation_has_ended(store):
-    def fail(*arguments):
-        raise Unavailable
-
-    swap = [calls.reserve(VASE), calls.release(store.reserve(VASE))]
-    for _ in range(2):
-        receipt = store.execute(swap, idempotency_key="order")
-    store.release(receipt.reservations[0])
-    with pytest.warns(ReservationEndedWarning) as caught:
-        store.execute(swap, idempotency_key="order")
-    assert caught[0].filename == __file__
-    intercept(store, "query", fail)
-    assert store.execute(swap, idempotency_key="order").replayed
 
 
 def test_if_held_cannot_release_a_part():

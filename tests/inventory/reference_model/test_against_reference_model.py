@@ -27,7 +27,7 @@ from support.inventory.reference_model_kit import LIMITS, Workload, reworded
 from support.sweeps import sweep
 
 from distinv import InventoryStore, calls
-from distinv.errors import DistinvError
+from distinv.errors import DistinvError, ReservationClosed
 from distinv.inventory.protocol import commands
 from distinv.testing.reference.archiving import ARCHIVE
 from distinv.testing.reference.model import (
@@ -127,7 +127,10 @@ class StoreAndModel(RuleBasedStateMachine):
         name, arguments = operations[0]
         # This method would send a second command, to find out whether its sheet was split.
         would_probe = name == "record_count" and expected.code == "idempotency_key_reused"
-        if len(operations) == 1 and not would_probe:
+        if self.model.has_lost_units(operations, expected):
+            with pytest.raises(ReservationClosed, match="already used"):
+                self.store.execute([build(operations)], idempotency_key=key)
+        elif len(operations) == 1 and not would_probe:
             method = getattr(self.store, name)
             assert result_of(method, **arguments, idempotency_key=key) == expected.value
         else:
@@ -181,7 +184,6 @@ class StoreAndModel(RuleBasedStateMachine):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("examples", sweep([15, 60], default=1))
-@pytest.mark.filterwarnings("ignore::distinv.ReservationEndedWarning")
 def test_store_matches_reference_model(examples: int) -> None:
     chosen = settings(max_examples=examples, stateful_step_count=40, report_multiple_bugs=False)
     run_state_machine_as_test(StoreAndModel, settings=chosen)

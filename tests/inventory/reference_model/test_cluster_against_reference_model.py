@@ -17,6 +17,7 @@ from support.inventory.reference_model_kit import LIMITS, Workload, reworded
 from support.sweeps import sweep
 
 from distinv import InventoryClient, config
+from distinv.api import calls
 from distinv.api.backend import backend_of
 from distinv.client.attempts import Attempts
 from distinv.errors import DistinvError
@@ -68,8 +69,9 @@ class Records:
         self.state: Row = {}
 
     async def send(self, till: InventoryClient, sent: Sent) -> None:
-        try:
-            result: Any = await till.execute([build(sent.operations)], idempotency_key=sent.key)
+        call = calls.execute([build(sent.operations)], idempotency_key=sent.key)
+        try:  # `execute` itself would raise for the replay of a reservation that has ended.
+            result: Any = await backend_of(till).send(call, None)
         except DistinvError as rejection:
             result = rejection
         self.results.append((sent, plain(result)))
@@ -135,7 +137,6 @@ def replayed(records: Records) -> ReferenceModel:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", sweep(range(20), default=3))
-@pytest.mark.filterwarnings("ignore::distinv.ReservationEndedWarning")
 def test_cluster_matches_reference_model_despite_restarts(seed: int) -> None:
     backend, options = jumping_clock("asyncio")
     rounds = draw_rounds(Random(seed))

@@ -1,4 +1,4 @@
-"""`put_location` can create without updating, and warns if its default reopens a location."""
+"""`put_location` can create without updating an existing location."""
 
 from __future__ import annotations
 
@@ -9,12 +9,10 @@ from support.inventory.inventory_kit import CheckedStore
 
 from distinv import (
     Location,
-    LocationReopenedWarning,
     PartitionedClient,
     UnknownItem,
     calls,
 )
-from distinv.inventory.protocol.commands import Command
 from distinv.testing import MemoryCluster, jumping_clock
 
 
@@ -41,31 +39,11 @@ def test_location_created_by_a_rejected_command_is_rolled_back(shop: CheckedStor
     assert "new" not in settings(shop.list_locations())
 
 
-def test_put_location_needs_protocol_3_only_if_sellable_is_none() -> None:
-    needed = [
-        Command(calls.put_location("shelf", **given).operations).protocol
-        for given in ({}, {"sellable": False}, {"sellable": None})
-    ]
-    assert needed == [1, 1, 3]
-
-
-def test_put_location_warns_if_it_implicitly_makes_a_location_sellable(shop: CheckedStore) -> None:
-    with pytest.warns(
-        LocationReopenedWarning, match="existing location 'quarantine' sellable"
-    ) as caught:
-        assert shop.put_location("quarantine", idempotency_key="once").sellable
-    assert [each.filename for each in caught] == [__file__]
-    assert shop.put_location("quarantine", idempotency_key="once").replayed
-    shop.put_location("quarantine", sellable=False)
-    with pytest.warns(LocationReopenedWarning, match="'quarantine'") as caught:
-        shop.execute([calls.put_location("back"), calls.put_location("quarantine")])
-    assert len(caught) == 1
-
-
-@pytest.mark.filterwarnings("error")
-def test_put_location_does_not_warn_without_an_implicit_change(shop: CheckedStore) -> None:
+def test_put_location_reopens_a_location_only_on_request(shop: CheckedStore) -> None:
     assert shop.put_location("new").sellable
-    assert shop.put_location("back").sellable
+    assert not shop.put_location("quarantine").sellable
+    shop.execute([calls.put_location("back"), calls.put_location("quarantine")])
+    assert not settings(shop.list_locations())["quarantine"]
     assert shop.put_location("quarantine", sellable=True).sellable
 
 
@@ -96,6 +74,4 @@ async def test_put_location_across_partitions() -> None:
         for each in shop.partitions:
             expected = {"damaged": False, "main": True, "new": True}
             assert settings(await each.list_locations()) == expected
-        with pytest.warns(LocationReopenedWarning) as caught:
-            assert (await shop.put_location("damaged")).sellable
-        assert [each.filename for each in caught] == [__file__]
+        assert not (await shop.put_location("damaged")).sellable

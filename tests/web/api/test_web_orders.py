@@ -362,12 +362,12 @@ def test_openapi_document_offers_if_match_only_where_a_reservation_supports_it()
 
 
 @pytest.mark.slow
-async def test_replay_of_a_released_reservation_has_a_warning_header(call):
+async def test_replay_of_a_released_reservation_is_a_conflict(call):
     order = {"lines": {"MUG": 1}}
     await call("POST", "/reservations", order, idempotency_key="order")
     await call("POST", "/reservations/1/release", {})
     again = await call("POST", "/reservations", order, idempotency_key="order")
-    assert "no units are reserved" in again.headers["distinv-warning"]
+    assert (again.status, again.json["code"]) == (409, "reservation_closed")
 
 
 @pytest.mark.slow
@@ -379,9 +379,9 @@ async def test_problem_names_the_open_orders_that_prevent_an_adjustment(call):
 
 
 @pytest.mark.slow
-async def test_replayed_execute_warns_of_a_released_reservation(call):
+async def test_replayed_execute_of_a_released_reservation_is_a_conflict(call):
     order = {"ops": [{"op": "reserve", "lines": {"MUG": 1}}]}
     await call("POST", "/execute", order, idempotency_key="order")
     await call("POST", "/reservations/1/release", {})
     again = await call("POST", "/execute", order, idempotency_key="order")
-    assert "no units are reserved" in again.headers["distinv-warning"]
+    assert (again.status, again.json["code"]) == (409, "reservation_closed")

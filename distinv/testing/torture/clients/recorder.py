@@ -13,8 +13,9 @@ from attrs import define, field, frozen
 
 from distinv import sync
 from distinv.api import calls as builders
+from distinv.api.backend import backend_of
+from distinv.api.blocking import run_now
 from distinv.api.cursors import cursor_of
-from distinv.api.warnings.delivery import collecting_warnings
 from distinv.client.client import InventoryClient
 from distinv.errors import (
     DistinvError,
@@ -97,8 +98,7 @@ class Recorder:
         """
 
         async def send() -> tuple[Answer, int | None]:
-            with collecting_warnings([]):  # Campaigns replay ended reservations on purpose.
-                return _done(await _send(named.client, operation, arguments, timeout))
+            return _done(await _send(named.client, operation, arguments, timeout))
 
         call = await self._record(named.name, operation, arguments, send, cancel_after)
         if call.seq is not None and call.end is not None:
@@ -191,14 +191,26 @@ def _send(
     client: InventoryClient | InThreads, operation: str, arguments: Arguments, timeout: float
 ) -> Awaitable[Receipt | Item | Location | Count]:
     given = decoded(arguments)
-    given |= {"timeout": timeout, "idempotency_key": given.pop("key", None)}
+    given["idempotency_key"] = given.pop("key", None)
     if operation == "execute":
-        given["ops"] = [
+        ops = [
             getattr(builders, part["operation"])(**decoded(part["arguments"]))
             for part in given.pop("operations")
         ]
-    sent: Awaitable[Receipt | Item | Location | Count] = getattr(client, operation)(**given)
+        return _execute(client, builders.execute(ops, **given), timeout)
+    sent: Awaitable[Receipt | Item | Location | Count]
+    sent = getattr(client, operation)(**given, timeout=timeout)
     return sent
+
+
+async def _execute(
+    client: InventoryClient | InThreads, call: builders.Call[Receipt], timeout: float
+) -> Receipt:
+    """Return the servers' receipt even for the replay of an ended reservation, unlike `execute`."""
+    if isinstance(client, InThreads):
+        backend = backend_of(client.client)
+        return await anyio.to_thread.run_sync(lambda: run_now(backend.send(call, timeout)))
+    return await backend_of(client).send(call, timeout)
 
 
 def _done(value: Receipt | Item | Location | Count) -> tuple[Answer, int | None]:
