@@ -31,7 +31,8 @@ class OrderChange:
         if not lines:
             self._changes.append(calls.release(reservation))
         elif lines != self.lines_of(reservation):
-            self._changes.append(calls.amend(reservation, lines))
+            # The writer checks the version, and this change may already have shipped some lines.
+            self._changes.append(calls.amend(reservation.id, lines))
         self._new_lines[reservation.id] = lines
 
     def commit(self, reservation: Reservation) -> None:

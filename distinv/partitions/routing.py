@@ -152,7 +152,7 @@ def _split_operation(operation: c.Operation, count: int) -> dict[int, c.Operatio
 
 def _cannot_be_split(operation: c.Operation, numbers: Sequence[int], count: int) -> InvalidRequest:
     """Return the error for an operation whose first target is in `numbers`, and another is not."""
-    if not isinstance(operation, c.Amend):
+    if not isinstance(operation, (c.Amend, c.AmendIfUnchanged)):
         return InvalidRequest(
             f"this {operation.kind.name.lower()} operation spans several partitions and cannot "
             "be split; group the lines by partition with .split(lines)"

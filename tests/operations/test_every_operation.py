@@ -31,6 +31,7 @@ from distinv.inventory.protocol.commands import NO_METADATA, Command, Kind, Meta
 from distinv.inventory.protocol.history import LATE_KINDS, ledger_rows
 from distinv.inventory.protocol.outcomes import CountRow, ReservationRow
 from distinv.methods.async_inventory import AsyncInventory
+from distinv.model import EPOCH, Reservation
 from distinv.partitions.routing import partition_number
 from distinv.testing import MemoryCluster, jumping_clock
 from distinv.testing.reference.model import OPENING, ReferenceModel, build
@@ -100,6 +101,8 @@ def recorded_examples(name):
 @pytest.mark.slow
 def test_every_operation_has_an_example():
     drawn = {type(operation_of(steps)) for name in COMMANDS for steps in examples(name)}
+    cart = Reservation(1, "held", (), None, EPOCH)  # The examples name reservations by id.
+    drawn.add(type(calls.amend(cart, {"A": 1}).operations[0]))
     public = {each for each in d.OPERATION_SINCE if each.right != "operate"} - {SetMemo}
     assert public - drawn == set(), "no exported builder in api/builders/ creates these operations"
 

@@ -22,6 +22,7 @@ from distinv.api.values import last_reservation
 from distinv.errors import InvalidRequest
 from distinv.inventory.protocol import commands
 from distinv.inventory.protocol.commands import LineRow
+from distinv.inventory.protocol.operations.reservations import hash_of_lines
 from distinv.model import MAIN, Lines, Reservation
 
 __all__ = ["amend", "backorder", "commit", "extend", "fulfill", "release", "reserve"]
@@ -145,11 +146,13 @@ def amend(
     The `locations` and `keep` that were passed to `reserve` do not apply.
 
     Args:
-        reservation: The reservation or its id.
+        reservation: The reservation as you have read it, whose open lines must not have changed
+            since. With an id, the lines are replaced whatever they are.
         lines: All quantities that are to stay open. SKUs that are omitted or 0 are released.
         location: Location for lines that do not specify one. By default, a SKU stays where it is
             reserved, and a new SKU comes from the location of the reservation's first open line.
-        if_version: Apply the command only if the reservation has this version.
+        if_version: Apply the command only if the reservation has this version, instead of
+            comparing its lines.
         **options: See `CommandOptions`.
 
     Returns:
@@ -158,7 +161,7 @@ def amend(
     Raises:
         InsufficientStock: Too few units are available for an increase. The error lists the
             additional quantities.
-        StaleVersion: The reservation's version differs from `if_version`.
+        StaleVersion: The open lines have changed, or the version differs from `if_version`.
         ReservationExpired: The reservation has expired.
         ReservationClosed: The reservation was fulfilled or released.
         UnknownReservation: The reservation does not exist.
@@ -170,9 +173,12 @@ def amend(
         LineRow(row.sku, row.quantity, text(location) if row.location is None else row.location)
         for row in rows_of(lines)
     )
-    operation = commands.Amend(
-        id_of(reservation), rows, exact_int(if_version), metadata_of(options)
-    )
+    number, about = id_of(reservation), metadata_of(options)
+    if isinstance(reservation, Reservation) and if_version is None:
+        as_read = [(line.sku, line.location or MAIN, line.quantity) for line in reservation.lines]
+        conditional = commands.AmendIfUnchanged(number, rows, hash_of_lines(as_read), about)
+        return call_of(conditional, options, last_reservation)
+    operation = commands.Amend(number, rows, exact_int(if_version), about)
     return call_of(operation, options, last_reservation)
 
 

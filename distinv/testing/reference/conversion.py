@@ -13,7 +13,7 @@ from distinv import calls
 from distinv.api.memos import set_memo
 from distinv.errors import DistinvError
 from distinv.inventory.protocol.commands import parse_session_key
-from distinv.model import EPOCH
+from distinv.model import EPOCH, Reservation
 from distinv.testing.reference.archiving import archive_call
 from distinv.testing.reference.declarations import Operation
 from distinv.testing.reference.rows import Row
@@ -31,6 +31,9 @@ def build(operations: Sequence[Operation], key: str | None = None) -> calls.Call
         return set_memo(**arguments)
     if name == "overwrite":
         return overwrite_call(**arguments, idempotency_key=key)
+    if name == "amend_as_read":
+        seen = Reservation(arguments["reservation"], "held", arguments["as_read"], None, EPOCH)
+        return calls.amend(seen, arguments["lines"], location=arguments["location"])
     call: calls.Call[Any] = getattr(calls, name)(**arguments, idempotency_key=key)
     return call
 

@@ -21,7 +21,7 @@ from distinv.testing.reference.declarations import Definition, Operation
 from distinv.testing.reference.operations import COMMANDS, QUERIES, Draw
 from distinv.testing.reference.quantities import NO_LOCATION, quantities_of, sums
 from distinv.testing.reference.rejections import Rejection
-from distinv.testing.reference.reservations import SET_MEMO, end, ready_backorders
+from distinv.testing.reference.reservations import AMEND_AS_READ, SET_MEMO, end, ready_backorders
 from distinv.testing.reference.rows import Row, matching
 from distinv.testing.reference.shortfalls import pay_off
 from distinv.testing.reference.sourcing import only_source
@@ -41,7 +41,12 @@ OPENING: Sequence[Operation] = (
 
 OPTIONS = ("reason", "reference", "note", "occurred_at", "late", "happened")
 """The keyword arguments that commands share. Only some movements take `happened`."""
-_INTERNAL = {"archive": ARCHIVE, "set_memo": SET_MEMO, "overwrite": OVERWRITE}
+_INTERNAL = {
+    "amend_as_read": AMEND_AS_READ,
+    "archive": ARCHIVE,
+    "overwrite": OVERWRITE,
+    "set_memo": SET_MEMO,
+}
 
 
 @frozen

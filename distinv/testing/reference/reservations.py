@@ -128,6 +128,27 @@ def amend(
     return _put(state, row, changes, lines=lines_of(added(before, changes)))
 
 
+def _draw_amendment_as_read(draw: Draw, state: State) -> Row:
+    arguments = _draw_amendment(draw, state)
+    del arguments["if_version"]
+    row = state.reservations.get(arguments["reservation"], {"lines": []})
+    current = [Line(**line) for line in row["lines"]]
+    return arguments | {"as_read": draw.one(current, current[::-1], current[1:])}
+
+
+def amend_as_read(
+    state: State, reservation: int, as_read: Lines, lines: Lines, location: str | None = None
+) -> Row:
+    """Amend with a `Reservation` whose lines are `as_read`. Other commands take only its id."""
+    row = _open_reservation(state, reservation)
+    if sums(as_read, MAIN) != quantities_of(row["lines"]):
+        raise Rejection("stale_version", current=row["version"])
+    return amend(state, reservation, lines, location)
+
+
+AMEND_AS_READ = Definition(amend_as_read, _draw_amendment_as_read, kind="amend")
+
+
 def _draw_memo(draw: Draw, state: State) -> Row:
     return _draw_reservation(draw, state) | {"memo": draw.one(b"", b"first", b"second")}
 

@@ -165,7 +165,7 @@ def test_expired_order_cannot_be_changed(shop: CheckedStore, change: str) -> Non
 def test_last_of_two_clerks_wins_unless_the_version_is_checked(shop: CheckedStore) -> None:
     seen = shop.reserve({"A": 2}, commit=True)
     shop.amend(seen, {"A": 5}, if_version=seen.version)
-    latest = shop.amend(seen, {"A": 3})
+    latest = shop.amend(seen.id, {"A": 3})
     with pytest.raises(StaleVersion) as rejection:
         shop.amend(seen, {"A": 4}, if_version=seen.version)
     assert (rejection.value.current, figures(shop)) == (latest.version, (10, 0, 3))
@@ -187,3 +187,27 @@ def test_rejected_execute_rolls_back_the_changes_to_an_order(shop: CheckedStore)
     assert shop.get_reservation(order) == order
     shop.now.now_us += DAY_US
     assert shop.get_reservation(order).state == "expired"
+
+
+@pytest.mark.parametrize("change", [calls.fulfill, calls.release, calls.amend])
+def test_amend_rejects_a_reservation_whose_lines_have_changed(shop, change):
+    seen = shop.reserve({"A": 2, "B": 1}, commit=True)
+    (current,) = shop.execute([change(seen.id, {"B": 1})]).reservations
+    with pytest.raises(StaleVersion, match="lines of reservation 1 have changed") as stale:
+        shop.amend(seen, {"A": 3, "B": 1})
+    assert stale.value.current == current.version
+    assert shop.amend(current, {"A": 3}).lines == at_main(A=3)
+
+
+def test_amend_accepts_a_reservation_that_was_only_extended_or_committed(shop):
+    cart = shop.reserve({"B": 1, "A": 2})
+    shop.extend(cart, ttl=3_600)
+    shop.commit(cart)
+    assert shop.amend(cart, {"A": 3}).lines == at_main(A=3)
+
+
+def test_amend_is_replayed_for_a_caller_who_has_read_the_reservation_again(shop):
+    cart = shop.reserve({"A": 2})
+    amended = shop.amend(cart, {"A": 3}, idempotency_key="more")
+    for reservation in cart, amended, cart.id:
+        assert shop.amend(reservation, {"A": 3}, idempotency_key="more").replayed

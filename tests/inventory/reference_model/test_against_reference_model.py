@@ -29,6 +29,7 @@ from support.sweeps import sweep
 from distinv import InventoryStore, calls
 from distinv.errors import DistinvError, ReservationClosed
 from distinv.inventory.protocol import commands
+from distinv.model import Line
 from distinv.testing.reference.archiving import ARCHIVE
 from distinv.testing.reference.model import (
     OPENING,
@@ -39,7 +40,7 @@ from distinv.testing.reference.model import (
     plain,
 )
 from distinv.testing.reference.operations import COMMANDS, QUERIES, Draw
-from distinv.testing.reference.reservations import SET_MEMO
+from distinv.testing.reference.reservations import AMEND_AS_READ, SET_MEMO
 
 MEMORY = Path("/dev/shm")
 """A RAM-backed directory, used if present because the tests sync thousands of commands."""
@@ -52,6 +53,7 @@ def test_reference_model_covers_every_builder_and_operation() -> None:
     drawn = [build([(name, draw.arguments(name, state))]) for name in [*COMMANDS] * 100]
     drawn.append(build([("archive", ARCHIVE.draw(draw, state))]))  # It has no public builder.
     drawn.append(build([("set_memo", SET_MEMO.draw(draw, state))]))
+    drawn.append(build([("amend_as_read", AMEND_AS_READ.draw(draw, state))]))
     assert {type(call.operations[0]) for call in drawn} == set(get_args(commands.Operation))
 
 
@@ -67,6 +69,24 @@ def test_store_accepts_reference_model_examples(name: str) -> None:
                 store.execute(step)
             assert plain(store.digest()) == model.query("digest")
         assert steps[-1][0] == name
+
+
+@pytest.mark.slow
+def test_store_and_model_agree_on_amendments_of_reservations_as_read() -> None:
+    model, draw = ReferenceModel(), Draw(Random(0))
+    cart = ("reserve", {"lines": [Line("A", 3), Line("B", 2, "back")], "commit": True})
+    codes = set()
+    with InventoryStore(":memory:") as store:
+        for step in *OPENING, cart:
+            model.execute([step])
+            store.execute([build([step])])
+        for _ in range(60):
+            step = ("amend_as_read", AMEND_AS_READ.draw(draw, model.state))
+            expected = model.execute([step]).code
+            assert result_of(store.execute, [build([step])]).get("code", "") == expected
+            codes.add(expected)
+        assert plain(store.digest()) == model.query("digest")
+    assert codes >= {"", "stale_version"}
 
 
 def result_of(method: Callable[..., Any], *arguments: Any, **named: Any) -> Any:

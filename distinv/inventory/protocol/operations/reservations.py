@@ -1,6 +1,9 @@
 """Operations on reservations and backorders."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
+from hashlib import blake2b
+
+import msgspec
 
 from distinv.config import Limits
 from distinv.inventory.protocol.declarations import (
@@ -121,6 +124,38 @@ class Amend(BaseOperation, frozen=True, tag=25):
         named = [Stock(line.sku, line.location) for line in self.lines if line.location]
         others = [ItemEntry(line.sku) for line in self.lines if not line.location]
         return [OfReservation(self.reservation), *named, *others]
+
+
+_LINES_HASH_BYTES = 16
+
+
+def hash_of_lines(lines: Iterable[tuple[str, str, int]]) -> bytes:
+    """Return a hash of (sku, location, quantity) rows that does not depend on their order."""
+    return blake2b(msgspec.msgpack.encode(sorted(lines)), digest_size=_LINES_HASH_BYTES).digest()
+
+
+@operation(since=10, right="sell", kind=Kind.AMEND, reason=None, across=Across.REJECTED)
+class AmendIfUnchanged(BaseOperation, frozen=True, tag=37):
+    """`Amend`, unless the open lines differ from those that the caller has read.
+
+    Invariant: an amendment never undoes a shipment, release or amendment that its caller has not
+    seen. Otherwise, a line that was shipped after the read would be reserved and shipped again.
+    """
+
+    reservation: int
+    lines: tuple[LineRow, ...]
+    lines_as_read: bytes
+    """The `hash_of_lines` of the open lines."""
+    about: Metadata = NO_METADATA
+
+    def without_condition(self) -> Amend:
+        return Amend(self.reservation, self.lines, about=self.about)
+
+    def check(self, limits: Limits) -> None:
+        self.without_condition().check(limits)
+
+    def touches(self) -> Sequence[Target]:
+        return self.without_condition().touches()
 
 
 @operation(
