@@ -8,6 +8,7 @@ from typing import Any
 from distinv.testing.reference.inheritance import watched_entries
 from distinv.testing.reference.rows import Row
 from distinv.testing.reference.state import Effects, Signals, State
+from distinv.wire.versions import Since
 
 
 def change_of(state: State) -> Row:
@@ -62,6 +63,7 @@ def raise_stock_signals(state: State) -> list[Row]:
     Only items with a reorder point have signals.
     """
     raised = []
+    recovered = []
     for sku in sorted(state.reorder_points):
         row = state.threshold(sku)
         before = state.signals.get(sku, Signals())
@@ -73,7 +75,9 @@ def raise_stock_signals(state: State) -> list[Row]:
             raised.append(signal(state, "out_of_stock", row))
         if before.is_out and not now.is_out:
             raised.append(signal(state, "back_in_stock", row))
-    return raised
+        if before.is_low and not now.is_low and state.protocol >= Since.RECOVERY_SIGNALS:
+            recovered.append(signal(state, "no_longer_low", row))
+    return raised + recovered
 
 
 def signal(state: State, kind: str, subject: Row, reference: str | None = None) -> Row:

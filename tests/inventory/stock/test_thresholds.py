@@ -11,10 +11,10 @@ from distinv.api import calls, query_builders
 from distinv.errors import InsufficientStock, InvalidQuantity, UnknownItem
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol.history import Kind, decode_effects
-from distinv.model import Change, LowStock
+from distinv.model import Change, Line, LowStock
 from distinv.wire.batch import ClusterSettings
 
-SIGNALS = ("low_stock", "out_of_stock", "back_in_stock")
+SIGNALS = ("low_stock", "out_of_stock", "back_in_stock", "no_longer_low")
 
 
 def signals(store: CheckedStore, after: int) -> list[tuple[int, str, int]]:
@@ -37,12 +37,13 @@ def test_each_threshold_crossing_is_signalled_once(shop: CheckedStore) -> None:
     shop.ship({"A": 1})
     out = shop.ship({"A": 3}).seq
     back = shop.receive({"A": 1}).seq
-    shop.receive({"A": 9})
+    plenty = shop.receive({"A": 9}).seq
     again = shop.ship({"A": 10}).seq
     assert signals(shop, start) == [
         (low, "low_stock", 4),
         (out, "out_of_stock", 0),
         (back, "back_in_stock", 1),
+        (plenty, "no_longer_low", 10),
         (again, "low_stock", 0),
         (again, "out_of_stock", 0),
     ]
@@ -68,6 +69,7 @@ def test_reserve_and_expiry_raise_stock_signals(shop: CheckedStore) -> None:
         (held.version, "low_stock", 0),
         (held.version, "out_of_stock", 0),
         (held.version, "back_in_stock", 10),
+        (held.version, "no_longer_low", 10),
     ]
 
 
@@ -192,3 +194,16 @@ def test_low_stock_list_is_complete_after_a_location_becomes_unsellable(agreed: 
     other = StateMachine()
     log.replay(other)
     assert other.state_digest() == log.machine.state_digest()
+
+
+def test_no_longer_low_reports_the_total_and_follows_the_other_signals(shop: CheckedStore) -> None:
+    shop.set_reorder_point("A", 10)
+    start = shop.set_reorder_point("C", 5).seq
+    shop.put_location("van")
+    delivery = shop.receive([Line("A", 2, "back"), Line("A", 3, "van"), Line("C", 1)]).seq
+    lowered = shop.set_reorder_point("C", 0).seq
+    assert signals(shop, start) == [
+        (delivery, "back_in_stock", 1),
+        (delivery, "no_longer_low", 15),
+        (lowered, "no_longer_low", 1),
+    ]
