@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from distinv.api import calls
+from distinv.api.shortages import shortage_error
 from distinv.checkout import queues
-from distinv.checkout.baskets import Basket, common, located, unlocated, without
+from distinv.checkout.baskets import Basket, common, located, of_items, unlocated, without
 from distinv.checkout.context import SettlementContext
 from distinv.checkout.order_change import OrderChange
 from distinv.checkout.orders import Order
 from distinv.checkout.supply import Supply
 from distinv.errors import InsufficientStock
-from distinv.model import Reservation
+from distinv.inventory.protocol.rejections import hint_in, reason_of
+from distinv.model import Reservation, Shortage
 
 
 @frozen
@@ -43,12 +45,38 @@ async def reserve_the_rest(context: SettlementContext) -> None:
     safety_stock = context.shop.safety_stock if statement.rules.precedes_payment else 0
     try:
         await context.writer.send(await _change_to(context, targets, missing, safety_stock))
-    except InsufficientStock:
+    except InsufficientStock as error:
         if not (statement.may_wait and missing):
-            raise
+            raise _for_whole_basket(context, error) from None
         await _preorder(context, targets, missing, safety_stock)
     if statement.rules.precedes_payment:
         await context.writer.renew_versions()  # Invariant 2.
+
+
+def _for_whole_basket(context: SettlementContext, error: InsufficientStock) -> InsufficientStock:
+    """Restate the shortages of an increase, by adding the units that the order already has."""
+    if not context.statement.rules.precedes_payment:
+        return error  # A reconciler's basket may also have units that are still awaited.
+    basket = context.statement.lines or ()
+    shortages = []
+    for shortage in error.shortages:
+        in_basket = _units_concerned(basket, shortage, context.supply.locations)
+        already_has = max(0, in_basket - shortage.requested)
+        requested = shortage.requested + already_has
+        available = shortage.available + already_has
+        shortages.append(evolve(shortage, requested=requested, available=available))
+    if tuple(shortages) == error.shortages:
+        return error
+    return shortage_error(shortages, *hint_in(*reason_of(error)), seq=error.seq)
+
+
+def _units_concerned(basket: Basket, shortage: Shortage, locations: tuple[str, ...]) -> int:
+    """Return the units of a basket that are wanted from the location of a shortage."""
+    lines = of_items(basket, {shortage.sku})
+    named = sum(line.quantity for line in lines if line.location == shortage.location)
+    if named and locations != (shortage.location,):
+        return named  # The lines without a location have a shortage of their own, if any.
+    return named + sum(line.quantity for line in lines if not line.location)
 
 
 async def adding(context: SettlementContext, lines: Basket) -> OrderChange:

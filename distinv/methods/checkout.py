@@ -63,6 +63,7 @@ class Checkout:
 
         Raises:
             InsufficientStock: Too few units are available, and the earlier basket stays reserved.
+                The `shortages` are for the whole basket, so the order's own units are available.
             ReservationClosed: The lines lack units that are already shipped.
             UnknownItem: An item does not exist.
         """

@@ -9,6 +9,7 @@ from attrs import evolve
 from msgspec.structs import replace
 
 from distinv.api import query_builders
+from distinv.api.shortages import shortage_error
 from distinv.errors import DistinvError
 from distinv.inventory.protocol import commands as c
 from distinv.inventory.protocol.declarations import ItemEntry, Stock
@@ -17,7 +18,7 @@ from distinv.inventory.protocol.rejections import Reason, error_of
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import MAIN, Level, Shortage
 from distinv.partitions.requests import PartitionRequests
-from distinv.partitions.results import NO_SEQ, may_be_late, shortage_error
+from distinv.partitions.results import NO_SEQ, may_be_late
 
 
 async def precheck(
@@ -41,7 +42,7 @@ async def precheck(
     for index, operation in share.items():
         shortages = _try_on_levels(operation, named[index], levels)
         if shortages:
-            error = shortage_error(shortages)
+            error = shortage_error(shortages, seq=NO_SEQ)
             error.operation = index
             raise error
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 
-from attrs import astuple
 from msgspec.structs import replace
 
+from distinv.api.shortages import shortage_error
 from distinv.errors import DistinvError, IdempotencyKeyReused, InsufficientStock
 from distinv.inventory.protocol.commands import Operation
 from distinv.inventory.protocol.outcomes import Accepted
@@ -64,24 +64,9 @@ def combine_errors(errors: Collection[DistinvError]) -> DistinvError:
             return error
         shortages += error.shortages
     hints = [hint for error in errors for hint in hint_in(*reason_of(error))]
-    combined = shortage_error(shortages, *hints[:1])
+    combined = shortage_error(shortages, *hints[:1], seq=NO_SEQ)
     combined.operation = min(error.operation for error in errors)
     return combined
-
-
-def shortage_error(shortages: Sequence[Shortage], *hint: str) -> InsufficientStock:
-    """Build the error that one cluster would return for these shortages, with an optional hint."""
-    if not shortages:  # The rejection was too large to be stored with its details.
-        return InsufficientStock(seq=NO_SEQ)
-    sku, location, requested, available = astuple(shortages[0])
-    if len(shortages) == 1:
-        reason = Reason.TOO_FEW
-        values = (requested, sku, location, available, *hint)
-    else:  # The message describes the first shortage, and counts the others.
-        reason = Reason.SEVERAL_TOO_FEW
-        values = (requested, sku, location, available, len(shortages) - 1, *hint)
-    error = InsufficientStock(message_of(reason, values), shortages=tuple(shortages), seq=NO_SEQ)
-    return with_reason(error, reason, values)
 
 
 def may_be_late(operation: Operation) -> bool:
