@@ -235,6 +235,18 @@ async def test_order_page_asks_before_it_ships(shop, commit):
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("action", ["ship", "cancel", "commit"])
+async def test_order_page_leaves_the_order_of_a_checkout_alone(shop, action):
+    order = await shop.client.reserve({"MUG": 3}, reference="checkout:web:7")
+    html = await shop.text(f"/ui/order?id=1&{action}=1")
+    assert "Ship or cancel it there" in html
+    assert 'name="action"' not in html
+    html = await shop.post("/ui/order?id=1", action=action, version=order.version)
+    assert "Nothing was booked, because the web shop" in html
+    assert await shop.client.get_reservation(order) == order
+
+
+@pytest.mark.slow
 async def test_headings_show_the_reference_if_there_is_one(shop):
     order = await shop.client.reserve({"MUG": 1}, reference="<WEB-501>")
     shipped = await shop.client.fulfill(order)
