@@ -27,7 +27,13 @@ INDIRECT = {
     "list_reorder_points": "`export --what items`",
 }
 """Methods that no handler calls, and the subcommand that does their job."""
-LOCAL = {"ledger": ["file"], "resolve": ["all"], "watch": ["progress", "limit"]}
+LOCAL = {
+    **{name: ["force"] for name in ("amend", "commit", "release", "fulfill")},
+    "locations": ["if_missing"],
+    "ledger": ["file"],
+    "resolve": ["all"],
+    "watch": ["progress", "limit"],
+}
 """Options that the handler uses itself."""
 
 
@@ -59,6 +65,7 @@ def _no_network(monkeypatch):
         return {}
 
     monkeypatch.setattr("distinv.cli.inventory.lines._find_items", no_items)
+    monkeypatch.setattr("distinv.cli.inventory.reservations._refuse_order_of_checkout", None)
     monkeypatch.setattr("distinv.cli.inventory.handlers.uuid4", lambda: "generated")
 
 

@@ -25,6 +25,7 @@ from distinv.inventory.protocol import commands as c
 from distinv.inventory.protocol import queries as q
 from distinv.inventory.protocol.declarations import QUERIES, BaseOperation, BaseQuery
 from distinv.inventory.protocol.history import fingerprint
+from distinv.inventory.protocol.operations.reservations import hash_of_lines
 from distinv.inventory.protocol.outcomes import State
 
 PROBING = ("close location", "reopen bin", "uncounted")

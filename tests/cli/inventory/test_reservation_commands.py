@@ -153,3 +153,18 @@ def test_reserve_warns_if_it_replays_a_released_reservation(shop: CommandLine) -
     again = shop("reserve", *order, "--json")
     assert (again.status, again.json["state"]) == (0, "released")
     assert again.err.startswith("warning: The idempotency key was already used")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("command", ["release", "fulfill", "commit", "amend"])
+def test_order_of_a_checkout_is_changed_only_with_force(shop: CommandLine, command: str) -> None:
+    sku = f"managed-{command}"
+    stocked(shop, sku)
+    number = reserved(shop, f"{sku}=2", "--reference", f"checkout:web:{command}")
+    version = shop("reservations", number, "--json").json["version"]
+    words = [command, number, *([f"{sku}=1"] if command == "amend" else [])]
+    refused = shop(*words)
+    assert refused.status == 1
+    assert "add --force" in refused.err
+    assert shop("reservations", number, "--json").json["version"] == version
+    assert shop(*words, "--force", "--json").json["version"] > version
