@@ -19,7 +19,7 @@ def figures(checkout, lines):
 @pytest.mark.parametrize("safety_stock", [0, 1])
 @pytest.mark.parametrize("earlier", ["nothing", "cart", "basket", "parcel"])
 def test_shortage_includes_the_units_of_the_order(store, earlier, safety_stock):
-    checkout = Checkout(store, "web", safety_stock=safety_stock)
+    checkout = Checkout(store, "web", keep=safety_stock)
     if earlier == "cart":
         store.reserve({"MUG": 3}, reference=checkout.reference("7"))
     if earlier in ("basket", "parcel"):

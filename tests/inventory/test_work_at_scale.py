@@ -111,7 +111,9 @@ def operation_cases(shop: PreparedStore) -> dict[str, BaseOperation]:
         "reserve from": c.ReserveFrom(mug, "", sourcing, TTL_US),
         "backorder": c.Backorder((c.LineRow("MUG-AWAITED", 1),), "main"),
         "amend": c.Amend(shop.held, mug),
-        "amend if unchanged": c.AmendIfUnchanged(shop.held, mug, hash_of_lines([("MUG", "main", 2)])),
+        "amend if unchanged": c.AmendIfUnchanged(
+            shop.held, mug, hash_of_lines([("MUG", "main", 2)])
+        ),
         "set memo": c.SetMemo(shop.waiting, b"memo"),
         "extend": c.Extend(shop.held, TTL_US),
         "commit": c.Commit(shop.held),

@@ -56,9 +56,9 @@ def test_change_keeps_id_state_and_deadline(
 
 def test_amend_lists_all_that_is_to_stay_open(shop: CheckedStore) -> None:
     order = shop.reserve({"A": 4}, commit=True)
-    shop.fulfill(order, {"A": 1})
+    order = shop.fulfill(order, {"A": 1})
     assert shop.amend(order, {"A": 5}).lines == at_main(A=5)
-    order = shop.amend(order, {"B": 2})
+    order = shop.amend(order.id, {"B": 2})
     assert (order.lines, order.fulfilled) == (at_main(B=2), at_main(A=1))
     assert (figures(shop), figures(shop, "B")) == ((9, 0, 0), (5, 0, 2))
     with pytest.raises(InvalidRequest, match="release"):
@@ -69,7 +69,7 @@ def test_amend_keeps_a_line_at_its_location_unless_told_otherwise(shop: CheckedS
     shop.receive({"A": 5}, location="back")
     order = shop.reserve({"A": 2}, location="back")
     assert shop.amend(order, {"A": 3}).lines == (Line("A", 3, "back"),)
-    assert shop.amend(order, {"A": 3}, location="main").lines == at_main(A=3)
+    assert shop.amend(order.id, {"A": 3}, location="main").lines == at_main(A=3)
     assert shop.available("A", location="back") == 5
 
 

@@ -19,20 +19,20 @@ def with_cart(**limits):
 
 def test_amendment_cannot_add_a_line_beyond_the_limit_for_all_reservations():
     log, cart = with_cart(reservations_max=2)
-    error = log.rejection(calls.amend(cart, {"A": 1, "B": 1, "C": 1}))
+    error = log.rejection(calls.amend(cart.id, {"A": 1, "B": 1, "C": 1}))
     assert str(error).startswith("2 lines of reservations are open")
 
 
 def test_amendment_that_adds_no_line_is_accepted_after_the_limit_was_lowered():
     log, cart = with_cart(reservations_max=1)
-    assert [line.sku for line in log.run(calls.amend(cart, {"A": 2, "C": 1})).lines] == ["A", "C"]
+    assert [line.sku for line in log.run(calls.amend(cart.id, {"A": 2, "C": 1})).lines] == ["A", "C"]
 
 
 def test_open_and_shipped_levels_together_may_reach_the_line_limit():
     log, cart = with_cart(lines_per_command=2)
     log.run(calls.fulfill(cart, {"A": 1}))
-    assert len(log.run(calls.amend(cart, {"A": 1, "B": 2})).lines) == 2
-    error = log.rejection(calls.amend(cart, {"B": 2, "C": 1}))
+    assert len(log.run(calls.amend(cart.id, {"A": 1, "B": 2})).lines) == 2
+    error = log.rejection(calls.amend(cart.id, {"B": 2, "C": 1}))
     assert str(error) == "A command has at most 2 lines, not 3."
 
 
@@ -43,14 +43,14 @@ def test_names_of_the_levels_of_a_reservation_may_take_half_of_effects_bytes():
     log.run(calls.fulfill(cart, dict.fromkeys(shipped, 1)))
     size = len(msgspec.msgpack.encode([(sku, "main") for sku in [*shipped, "D"]]))
     log.configure(3, effects_bytes=2 * size - 1)
-    assert log.rejection(calls.amend(cart, {"D": 2})).reason == "too_much_work"
+    assert log.rejection(calls.amend(cart.id, {"D": 2})).reason == "too_much_work"
     log.configure(3, effects_bytes=2 * size)
-    assert log.run(calls.amend(cart, {"D": 2})).lines[0].quantity == 2
+    assert log.run(calls.amend(cart.id, {"D": 2})).lines[0].quantity == 2
 
 
 def test_shipped_units_of_a_reservation_may_add_up_to_level_max():
     log, cart = with_cart(level_max=2)
-    log.run(calls.amend(cart, {"A": 3}))
+    log.run(calls.amend(cart.id, {"A": 3}))
     log.run(calls.fulfill(cart, {"A": 1}))
     assert log.run(calls.fulfill(cart, {"A": 1})).fulfilled[0].quantity == 2
     assert log.rejection(calls.fulfill(cart)).reason == "level_overflow"

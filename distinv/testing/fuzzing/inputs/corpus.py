@@ -20,6 +20,7 @@ from distinv.errors import BadDatagram, InvalidRequest
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol.commands import decode_command_untrusted
 from distinv.inventory.protocol.queries import EntryKey, FormerUnitsQuery
+from distinv.model import Reservation
 from distinv.testing.fuzzing.fixtures import start_cluster, start_server, tight, tight_network
 from distinv.testing.reference.archiving import archive_call
 from distinv.testing.reference.model import Operation, ReferenceModel, build
@@ -170,6 +171,7 @@ def work() -> list[Call[Any]]:
         calls.execute(
             [calls.backorder({"apple": 1}, location="attic", at_most=5), set_memo(None, b"memo")]
         ),
+        calls.amend(Reservation(1, "held", (), None, _LONG_AGO), {"apple": 1}),
         calls.put_location("stall"),
         calls.purchase({"apple": 3}, location="stall", occurred_at=_LONG_AGO, happened=True),
         calls.receive({"apple": 1}, location="stall", late="apply", happened=True),

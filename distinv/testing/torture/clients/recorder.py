@@ -198,8 +198,8 @@ def _send(
             for part in given.pop("operations")
         ]
         return _execute(client, builders.execute(ops, **given), timeout)
-    sent: Awaitable[Receipt | Item | Location | Count]
-    sent = getattr(client, operation)(**given, timeout=timeout)
+    given["timeout"] = timeout
+    sent: Awaitable[Receipt | Item | Location | Count] = getattr(client, operation)(**given)
     return sent
 
 
