@@ -16,10 +16,10 @@ from distinv.api.arguments import Timeout
 from distinv.api.backend import Backend
 from distinv.api.builders.base import Call
 from distinv.api.count_sheets import is_sheet, record_sheet
+from distinv.api.open_orders import explain_open_orders
 from distinv.api.refused_corrections import explain_sold_units
 from distinv.api.replayed_reservations import check_replayed_receipt, check_replayed_reservation
 from distinv.api.values import reading_replayed_result
-from distinv.api.warnings.open_orders import explain_open_orders
 from distinv.errors import CountBelowCommitted, InsufficientStock
 from distinv.inventory.protocol import commands
 from distinv.model import Count, Receipt, Reservation

@@ -7,11 +7,11 @@ from collections.abc import Iterable
 from attrs import Factory, define, evolve, frozen
 
 from distinv.api.backend import Backend
-from distinv.api.warnings.delivery import warn_caller
 from distinv.checkout.order_writer import OrderWriter
 from distinv.checkout.orders import Order
 from distinv.checkout.statements import Statement
 from distinv.checkout.supply import Supply
+from distinv.checkout.warning_delivery import warn_caller
 from distinv.errors import DistinvError
 from distinv.model import Line
 

@@ -28,7 +28,7 @@ from starlette.types import Receive, Scope, Send
 from distinv._util.settings import check_type, checked_safeguard, checked_texts
 from distinv.api.backend import check_inventory
 from distinv.api.json_values import as_json
-from distinv.api.warnings.delivery import collecting_warnings
+from distinv.checkout.warning_delivery import collecting_warnings
 from distinv.client.client import InventoryClient
 from distinv.client.live import LiveStock
 from distinv.errors import ConfigError, DistinvError, OutcomeUnknown, Unavailable, UnknownItem

@@ -17,7 +17,6 @@ from attrs import frozen
 from distinv.api.arguments import time_us_of
 from distinv.api.backend import backend_of
 from distinv.api.memos import WithMemo
-from distinv.api.warnings.delivery import LOGGER
 from distinv.checkout import CheckoutSteps, OrderStatus
 from distinv.checkout.baskets import summed
 from distinv.checkout.context import Shop
@@ -27,6 +26,7 @@ from distinv.checkout.settlement import Settlement
 from distinv.checkout.statements import Statement, report_of, request_of
 from distinv.checkout.steps import grace_us_of
 from distinv.checkout.supply import Supply
+from distinv.checkout.warning_delivery import LOGGER
 from distinv.errors import InvalidRequest, OutcomeUnknown, TooManyKeys, Unavailable
 from distinv.model import MAIN, Line, Reservation, ReservationState
 from distinv.web.operations import ParsedRequest, operation

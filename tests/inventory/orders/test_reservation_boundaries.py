@@ -25,7 +25,10 @@ def test_amendment_cannot_add_a_line_beyond_the_limit_for_all_reservations():
 
 def test_amendment_that_adds_no_line_is_accepted_after_the_limit_was_lowered():
     log, cart = with_cart(reservations_max=1)
-    assert [line.sku for line in log.run(calls.amend(cart.id, {"A": 2, "C": 1})).lines] == ["A", "C"]
+    assert [line.sku for line in log.run(calls.amend(cart.id, {"A": 2, "C": 1})).lines] == [
+        "A",
+        "C",
+    ]
 
 
 def test_open_and_shipped_levels_together_may_reach_the_line_limit():

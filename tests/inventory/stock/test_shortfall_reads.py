@@ -16,7 +16,7 @@ from distinv.api.blocking import run_now
 from distinv.api.stock_copy import StockCopy
 from distinv.api.till_references import reference_of
 from distinv.api.values import UNKNOWN_QUERY
-from distinv.api.warnings.delivery import collector
+from distinv.checkout.warning_delivery import collector
 from distinv.inventory.protocol.queries import Failure, encode_query_result
 from distinv.model import EPOCH, datetime_of
 

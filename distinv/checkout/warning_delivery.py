@@ -1,8 +1,7 @@
-"""Delivery of warnings to the caller of a method, who may be in another process."""
+"""Delivery of the checkout's warnings to its caller, who may be in another process."""
 
 from __future__ import annotations
 
-import inspect
 import logging
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -10,15 +9,6 @@ from contextvars import ContextVar
 
 LOGGER = logging.getLogger("distinv.client")
 collector: ContextVar[list[str] | None] = ContextVar("warnings", default=None)
-_METHOD_PACKAGES = ("distinv.api", "distinv.api.warnings", "distinv.methods", "distinv.store")
-
-
-def frames_to_caller() -> int:
-    """Return the `stacklevel` of the first frame outside the public method."""
-    level, frame = 0, inspect.currentframe()
-    while frame is not None and frame.f_globals.get("__package__") in _METHOD_PACKAGES:
-        level, frame = level + 1, frame.f_back
-    return level
 
 
 def warn_caller(message: str) -> None:

@@ -7,18 +7,24 @@ replicated state and cannot change, so the client reads the levels and rewords o
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import NamedTuple, TypeAlias
+from contextlib import suppress
+from typing import NamedTuple, TypeAlias, TypeVar
 
 from distinv._util.messages import set_text
 from distinv.api import query_builders
-from distinv.api.arguments import Timeout
+from distinv.api.arguments import Timeout, seconds_of
 from distinv.api.backend import Backend
-from distinv.api.warnings.details import short_timeout, try_query
-from distinv.errors import CountBelowCommitted, InsufficientStock
+from distinv.api.query_builders import PreparedQuery
+from distinv.errors import CountBelowCommitted, DistinvError, InsufficientStock
 from distinv.inventory.protocol.commands import Kind, Operation
 from distinv.inventory.protocol.rejections import SHORTAGES, Reason, reason_of
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import Level, Shortage
+
+T = TypeVar("T")
+
+_TIMEOUT_S = 1.0
+"""An outage must not hold up the rejection for long."""
 
 ShortageError: TypeAlias = InsufficientStock | CountBelowCommitted
 
@@ -87,8 +93,8 @@ async def _read_levels(
 ) -> Sequence[Level]:
     """Return the levels of the first shortages, or none if they cannot be read."""
     keys = [(short.sku, short.location) for short in shortages[: LIMITS.lines_per_command]]
-    query = query_builders.levels(keys, timeout=short_timeout(timeout))
-    return await try_query(backend, query) or ()
+    query = query_builders.levels(keys, timeout=_short_timeout(timeout))
+    return await _try_query(backend, query) or ()
 
 
 def _may_have_orders(levels: Sequence[Level], operations: Sequence[Operation]) -> bool:
@@ -113,3 +119,18 @@ def _reworded(error: ShortageError) -> str:
     reason, values = reason_of(error)
     advice = str(error).removeprefix(reason.template.format(*values))
     return text + advice
+
+
+def _short_timeout(of_command: Timeout) -> float:
+    """Return the timeout for a query that only improves the message."""
+    if of_command is None:
+        return _TIMEOUT_S
+    return min(_TIMEOUT_S, seconds_of(of_command))
+
+
+async def _try_query(backend: Backend, query: PreparedQuery[T]) -> T | None:
+    """Return the result of a query, or None if it fails or the caller may not read."""
+    if backend.claims is None or backend.claims.may("read"):
+        with suppress(DistinvError):
+            return await backend.query(query)
+    return None
