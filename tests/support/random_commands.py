@@ -14,7 +14,7 @@ from support.overwrites import overwrite_call
 SKUS, LOCATIONS = ("A", "B", "C"), ("main", "back")
 OPENING = calls.execute(
     [
-        calls.put_location("back"),
+        calls.put_location("back", sellable=True),
         *map(calls.put_item, SKUS),
         calls.receive([Line(sku, 6, location) for sku in SKUS[:2] for location in LOCATIONS]),
     ]

@@ -10,7 +10,7 @@ from random import Random
 from typing import get_args
 
 from distinv.api import calls
-from distinv.inventory.protocol.commands import OPERATION_SINCE, Operation
+from distinv.inventory.protocol.commands import OPERATION_SINCE, AmendIfUnchanged, Operation
 from distinv.testing.reference.model import OPENING, ReferenceModel, build
 from distinv.testing.reference.operations import COMMANDS, Draw
 from distinv.web.app import OPERATIONS
@@ -38,6 +38,8 @@ def _operations_of(command: str) -> list[type]:
             model.execute([step])
         steps = model.example(command, Draw(Random(seed), ttls=(600,)))
         found.update(map(type, build(steps[-1:]).operations))
+    if command == "amend":
+        found.add(AmendIfUnchanged)  # This needs a `Reservation`, and the examples use ids.
     return sorted(found, key=_tag)
 
 

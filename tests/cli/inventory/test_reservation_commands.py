@@ -59,12 +59,12 @@ def test_reservation_table_has_a_row_per_sku(shop: CommandLine) -> None:
 def test_replayed_reserve_shows_the_current_state(shop: CommandLine) -> None:
     stocked(shop, "key-1")
     number = reserved(shop, "key-1=2", "--idempotency-key", "cart-key-1")
-    shop("release", number)
+    shop("commit", number)
     message, _, _, row = shop(
         "reserve", "key-1=2", "--idempotency-key", "cart-key-1"
     ).out.splitlines()
     assert message.startswith("the idempotency key was already used")
-    assert row.split()[:2] == [number, "released"]
+    assert row.split()[:2] == [number, "committed"]
 
 
 @pytest.mark.slow
@@ -146,13 +146,13 @@ def test_duration_accepts_unit_suffixes(text: str, seconds: float) -> None:
 
 
 @pytest.mark.slow
-def test_reserve_warns_if_it_replays_a_released_reservation(shop: CommandLine) -> None:
+def test_reserve_fails_if_it_replays_a_released_reservation(shop: CommandLine) -> None:
     stocked(shop, "ended-1")
     order = "ended-1=1", "--idempotency-key", "ended-1"
     shop("release", reserved(shop, *order))
-    again = shop("reserve", *order, "--json")
-    assert (again.status, again.json["state"]) == (0, "released")
-    assert again.err.startswith("warning: The idempotency key was already used")
+    again = shop("reserve", *order)
+    assert again.status == 1
+    assert "which is released" in again.err
 
 
 @pytest.mark.slow

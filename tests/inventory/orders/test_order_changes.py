@@ -76,7 +76,8 @@ def test_amend_keeps_a_line_at_its_location_unless_told_otherwise(shop: CheckedS
 @pytest.mark.slow
 def test_only_an_increase_is_checked_against_the_stock(shop: CheckedStore) -> None:
     order = shop.reserve({"A": 9, "B": 5}, commit=True)
-    assert shop.amend(order, {"A": 10, "B": 5}).lines == at_main(A=10, B=5)
+    order = shop.amend(order, {"A": 10, "B": 5})
+    assert order.lines == at_main(A=10, B=5)
     shop.backorder({"A": 20})
     shop.put_location("main", sellable=False)
     assert shop.amend(order, {"A": 8, "B": 5}).lines == at_main(A=8, B=5)

@@ -6,7 +6,7 @@ import json
 from hashlib import sha256
 
 import pytest
-from support.inventory.inventory_kit import DAY_US, CheckedStore, Clock
+from support.inventory.inventory_kit import CheckedStore
 from support.overwrites import send_overwrite
 
 from distinv import Change, InsufficientStock, InventoryStore, UnknownLocation, calls
@@ -16,9 +16,8 @@ from distinv.api.blocking import run_now
 from distinv.api.stock_copy import StockCopy
 from distinv.api.till_references import reference_of
 from distinv.api.values import UNKNOWN_QUERY
-from distinv.checkout.warning_delivery import collector
 from distinv.inventory.protocol.queries import Failure, encode_query_result
-from distinv.model import EPOCH, datetime_of
+from distinv.model import EPOCH
 
 CLAIM = reference_of("front", "1")
 
@@ -148,23 +147,3 @@ def test_open_orders_are_blamed_only_if_ending_them_would_help(short: CheckedSto
     with pytest.raises(InsufficientStock) as raised:
         short.adjust("CUP", -3)
     assert "because open orders" not in str(raised.value)
-
-
-@pytest.fixture
-def warnings():
-    collected: list[str] = []
-    token = collector.set(collected)
-    yield collected
-    collector.reset(token)
-
-
-def test_shortfall_entry_is_no_movement_after_an_unused_time(warnings: list[str]) -> None:
-    clock = Clock()
-    with InventoryStore(clock=clock) as store:
-        store.put_item("MUG")
-        sold_at = datetime_of(clock.now_us + DAY_US)
-        stated_at = datetime_of(clock.now_us + 2 * DAY_US)
-        clock.now_us += 3 * DAY_US
-        store.ship({"MUG": 2}, occurred_at=sold_at, happened=True)
-        send_overwrite(store, "MUG", 4, reason="other", occurred_at=stated_at)
-    assert warnings == []

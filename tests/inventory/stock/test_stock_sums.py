@@ -207,8 +207,9 @@ def random_log(seed, **settings):
 @pytest.mark.parametrize("seed", range(4))
 def test_signals_equal_those_of_protocol_4_whatever_is_cached(monkeypatch, seed):
     monkeypatch.setattr("distinv.inventory.state.crossings.CROSSED_AT_ONCE", 2)
-    expected = random_log(seed, protocol=4).history()
-    assert random_log(seed).history() == expected
+    # Protocol 10 adds a signal, so only the earlier ones have the same history.
+    assert random_log(seed, protocol=9).history() == random_log(seed, protocol=4).history()
+    expected = random_log(seed).history()
     assert random_log(seed, levels_cached=8).history() == expected
     # Always take the shortcuts for large locations.
     monkeypatch.setattr(Table, "seems_longer_than", lambda table, rows: False)

@@ -132,20 +132,16 @@ async def test_outcome_receipt_includes_levels(call):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])
-async def test_reopening_a_location_by_default_adds_a_warning(call):
-    for sent, sellable, warns in ({"sellable": None}, False, False), ({}, True, True):
+async def test_location_is_reopened_only_on_request(call):
+    for sent, sellable in ({"sellable": None}, False), ({}, False), ({"sellable": True}, True):
         ops = {"ops": [{"op": "put_location", "name": "ö", **sent}]}
         for request in ("PUT", "/locations/%C3%B6", sent), ("POST", "/execute", ops):
             await call("PUT", "/locations/%C3%B6", {"sellable": False})
-            assert ("distinv-warning" in (await call(*request)).headers) == warns
+            assert (await call(*request)).status == 200
             assert (await call("GET", "/locations")).json[1]["sellable"] == sellable
-    await call("PUT", "/locations/back", {"sellable": False})
-    for name, sent in ("back", {"sellable": True}), ("back", {}), ("new", {"sellable": None}):
-        put = await call("PUT", f"/locations/{name}", sent)
-        assert (put.json["sellable"], "distinv-warning" in put.headers) == (True, False)
+    assert (await call("PUT", "/locations/new", {})).json["sellable"]
     schemas = (await call("GET", "/openapi.json")).json["components"]["schemas"]
     described = schemas["LocationChange"]["properties"]["sellable"]
-    assert described["description"].endswith("Default: `true`.")
     assert {"type": "null"} in described["anyOf"]
 
 

@@ -241,8 +241,8 @@ async def test_order_page_leaves_the_order_of_a_checkout_alone(shop, action):
     html = await shop.text(f"/ui/order?id=1&{action}=1")
     assert "Ship or cancel it there" in html
     assert 'name="action"' not in html
-    html = await shop.post("/ui/order?id=1", action=action, version=order.version)
-    assert "Nothing was booked, because the web shop" in html
+    refused = await shop.post("/ui/order?id=1", action=action, version=order.version)
+    assert b"Nothing was booked, because the web shop" in refused.body
     assert await shop.client.get_reservation(order) == order
 
 

@@ -123,7 +123,7 @@ def captured_seal() -> Seal:
 
 
 _INITIAL_STEPS: tuple[Operation, ...] = (
-    ("put_location", {"name": "shelf"}),
+    ("put_location", {"name": "shelf", "sellable": True}),
     ("put_item", {"sku": "apple", "attributes": {"colour": "red", "n": 3, "x": None}}),
     ("put_item", {"sku": "bolt", "unit": "kg", "scale": 3}),
     ("receive", {"lines": {"apple": 7, "bolt": 3}, "reference": "PO-1", "note": "first"}),
@@ -156,7 +156,7 @@ def work() -> list[Call[Any]]:
     return [
         *(build([step]) for step in steps),
         calls.receive({"apple": 9}, idempotency_key="order-7"),
-        calls.put_location("attic"),
+        calls.put_location("attic", sellable=True),
         calls.transfer({"apple": 2}, source="main", destination="attic"),
         calls.ship({"apple": 100_000}),
         calls.set_on_hand("apple", 5, if_version=999),
@@ -172,7 +172,7 @@ def work() -> list[Call[Any]]:
             [calls.backorder({"apple": 1}, location="attic", at_most=5), set_memo(None, b"memo")]
         ),
         calls.amend(Reservation(1, "held", (), None, _LONG_AGO), {"apple": 1}),
-        calls.put_location("stall"),
+        calls.put_location("stall", sellable=True),
         calls.purchase({"apple": 3}, location="stall", occurred_at=_LONG_AGO, happened=True),
         calls.receive({"apple": 1}, location="stall", late="apply", happened=True),
         calls.transfer({"apple": 1}, "stall", "main", happened=True),
