@@ -1,7 +1,7 @@
 """The pinned logs of each released protocol, with the digests that its release computes for them.
 
-`logs/N.xz` has the logs that end under protocol N. Some begin under an earlier one. Never edit a
-file of a released protocol. To pin a new protocol, run:
+`logs/N.xz` has the logs that end under protocol N. Some begin under an earlier one. Never change
+or remove a log of a released protocol. To pin a new protocol, run:
 
     PYTHONPATH=tests python tests/releases/pinned_logs.py N
 """
@@ -11,19 +11,25 @@ from __future__ import annotations
 import lzma
 import sys
 from pathlib import Path
+from typing import Any
 
 import msgspec
 from any_release_machine import digest_of
 from support.checked_store import DAY_US
+from support.overwrites import overwrite_call
 from support.random_commands import OPENING, RandomCommands
 
-from distinv.api.calls import together
+from distinv import calls
+from distinv.api.calls import Call, together
+from distinv.api.memos import set_memo
+from distinv.config import SharedLimits
 from distinv.entry import Ballot, Entry, EntryKind, make_entry
 from distinv.inventory.apply.machine import Applied, StateMachine
 from distinv.inventory.protocol.commands import Archive
 from distinv.inventory.protocol.history import fingerprint
 from distinv.inventory.protocol.outcomes import Accepted, decode_outcome
 from distinv.wire.batch import ClusterSettings, OpenCommand, SessionCommand, encode_batch
+from distinv.wire.shared_limits import encode_limits
 from distinv.wire.versions import Since
 
 FOLDER = Path(__file__).with_name("logs")
@@ -46,24 +52,33 @@ def save(protocol: int, logs: list[list[Entry]]) -> None:
         file.write(lzma.compress(msgspec.msgpack.encode(pinned)))
 
 
+class LogWriter:
+    """Builds a log, and applies it at once, so that a command can refer to earlier results."""
+
+    def __init__(self) -> None:
+        self.machine = StateMachine()
+        self.entries: list[Entry] = []
+
+    def append(
+        self, *batch: ClusterSettings | OpenCommand | SessionCommand, after_us: int = 100_000_000
+    ) -> Applied:
+        time_us = (self.machine.time_us or 1_700_000_000_000_000) + after_us
+        payload = encode_batch(list(batch))
+        entry = make_entry(
+            self.machine.position, Ballot(1, 7), time_us, EntryKind.COMMANDS, payload
+        )
+        self.entries.append(entry)
+        return self.machine.apply(entry)[0]
+
+
 def random_log(seed: int, protocol: int, *, first: int | None = None) -> list[Entry]:
     """Return a log of the operations that a protocol has, with their rejections.
 
     With `first`, the log begins under that protocol, and is upgraded halfway.
     """
     first = first or protocol
-    machine, commands, entries = StateMachine(), RandomCommands(seed, first), []
-
-    def append(
-        *batch: ClusterSettings | OpenCommand | SessionCommand, after_us: int = 100_000_000
-    ) -> Applied:
-        time_us = (machine.time_us or 1_700_000_000_000_000) + after_us
-        payload = encode_batch(list(batch))
-        entries.append(
-            make_entry(machine.position, Ballot(1, 7), time_us, EntryKind.COMMANDS, payload)
-        )
-        return machine.apply(entries[-1])[0]
-
+    log, commands = LogWriter(), RandomCommands(seed, first)
+    machine, append = log.machine, log.append
     session = append(*[ClusterSettings(first)] * (first > 1), OpenCommand(1, "till")).session
     for number in range(1, 300):
         if number == 150 and first != protocol:
@@ -81,9 +96,59 @@ def random_log(seed: int, protocol: int, *, first: int | None = None) -> list[En
         append(OpenCommand(3, "office"))
         assert machine.horizon.has_opening
     machine.close()
-    return entries
+    return log.entries
+
+
+def scripted_log(protocol: int) -> list[Entry]:
+    """Return a log of the cases that random commands rarely reach, for protocol 7 or later."""
+    log = LogWriter()
+    limits = encode_limits(SharedLimits(reservations_max=4), protocol)
+    log.append(ClusterSettings(protocol, limits), OpenCommand(0, "upgrade"))
+
+    def run(call: Call[Any], after_us: int = 100_000_000) -> int:
+        """Append a command in a session of its own, and return the last seq."""
+        session = log.append(OpenCommand(len(log.entries), "till"), after_us=after_us).session
+        log.append(SessionCommand(session, 1, 0, call.encode()))
+        return log.machine.seq
+
+    run(OPENING)
+
+    # Memos, three of which are rejected.
+    run(calls.reserve({"A": 1}, ttl=6_000))
+    run(set_memo(1, b"still held"))
+    run(calls.commit(1))
+    run(set_memo(None, b"no reservation in this command"))
+    run(set_memo(1, bytes(1_024)))  # This exceeds `reservations_max`.
+    run(set_memo(1, b"paid"))
+    run(calls.amend(1, {"A": 2}))
+    run(calls.fulfill(1))
+    run(calls.execute([calls.backorder({"C": 1}), set_memo(None, b"ordered")]))
+
+    # The correction of a mistake that an overwrite has replaced.
+    mistake = run(calls.receive({"A": 5}))
+    run(overwrite_call("A", 20))
+    run(calls.reverse(mistake))
+
+    # The reversal of a sale that a count contains, without a reason.
+    sale = run(calls.ship({"B": 2}))
+    run(overwrite_call("B", 10, reason="count"))
+    run(calls.reverse(sale))
+
+    # A key that is used again after more than a week.
+    delivery = calls.receive({"A": 1}, idempotency_key="delivery")
+    run(delivery)
+    run(delivery, after_us=8 * DAY_US)
+
+    if protocol >= Since.SHORTFALLS:
+        run(calls.ship({"B": 15}, happened=True))
+        run(calls.receive({"B": 9}))
+        # Protocol 8 rejects these two.
+        run(calls.adjust("A", -8, location="back", happened=True))
+        run(calls.transfer({"B": 8}, "back", "main", happened=True))
+    log.machine.close()
+    return log.entries
 
 
 if __name__ == "__main__":
     new = int(sys.argv[1])
-    save(new, [random_log(seed, new) for seed in range(RANDOM_LOGS)])
+    save(new, [scripted_log(new), *[random_log(seed, new) for seed in range(RANDOM_LOGS)]])

@@ -16,6 +16,7 @@ from pinned_logs import load, random_log
 from released import COMMITS, RELEASES, extract
 
 from distinv.errors import StoreDamaged
+from distinv.inventory.apply import holds
 from distinv.wire.versions import Since
 
 HERE = Path(__file__).parent
@@ -26,8 +27,41 @@ RULES = [
     *("COUNTED_COMMITS", "ONE_COUNT_RULE", "ROW_CHECKSUMS"),
     *("EARLIEST_SHELF", "OWNED_ITEMS", "STAGED_REMOVAL"),
     "REASONS_IN_ANY_CASE",
+    "REPORTED_MOVES",
 ]
-"""The features that change what a short log stores, whichever operations it has."""
+"""The features that change what the pinned logs store, before their protocol and from it on."""
+UNRELEASED_RULES = [
+    *("COMMAND_HASHES", "LASTING_KEYS", "COUNT_PARTS"),
+    *("ABSORBING_OVERWRITES", "REASON_AFTER_COUNT", "RECOVERY_SIGNALS"),
+]
+"""The same for the unreleased protocol, which has no pinned log yet."""
+
+
+def _change_and_lose_memo(transaction, row, change=holds._change, **fields):
+    return change(transaction, row, **{"memo": b"", **fields})
+
+
+BROKEN_RULES = {
+    "a memo survives changes": (7, "apply.holds._change", _change_and_lose_memo),
+    "a memo counts as lines": (7, "protocol.outcomes._MEMO_BYTES_PER_LINE", 1 << 20),
+    "a memo needs its reservation": (
+        7,
+        "apply.holds._newest_changed",
+        lambda transaction: transaction.tables.reservations.rows.last,
+    ),
+    "missing units become a shortfall": (
+        8,
+        "apply.shortfalls.cover_or_check",
+        lambda _, wanted, check: check(wanted),
+    ),
+    "freed units pay off a shortfall": (8, "apply.execution.pay_off", lambda _: None),
+    "a transfer can be reported": (9, "protocol.commands.Transfer.happened_since", None),
+    "an adjustment can be reported": (9, "protocol.commands.Adjust.happened_since", None),
+}
+"""Rules that come with an operation, and so never consult `Since`.
+
+Each has its protocol, a name in `distinv.inventory`, and a value for that name that breaks it.
+"""
 
 
 def replays_as_pinned(protocol: int) -> bool:
@@ -53,7 +87,7 @@ def test_pinned_logs_give_their_digests(protocol: int) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("rule", RULES)
+@pytest.mark.parametrize("rule", [*RULES, *UNRELEASED_RULES])
 def test_pinned_logs_fail_without_the_rule_that_a_feature_replaced(rule: str, monkeypatch) -> None:
     earlier = getattr(Since, rule) - 1
     monkeypatch.setattr(Since, rule, earlier)
@@ -66,6 +100,20 @@ def test_pinned_logs_fail_without_a_feature_of_their_protocol(rule: str, monkeyp
     protocol = getattr(Since, rule)
     monkeypatch.setattr(Since, rule, protocol + 1)
     assert not replays_as_pinned(protocol)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("rule", BROKEN_RULES)
+def test_pinned_logs_fail_with_a_broken_rule_of_an_operation(rule: str, monkeypatch) -> None:
+    protocol, name, broken = BROKEN_RULES[rule]
+    monkeypatch.setattr(f"distinv.inventory.{name}", broken)
+    assert not replays_as_pinned(protocol)
+
+
+def test_logs_of_each_protocol_are_tried_without_one_of_its_rules() -> None:
+    introduced = {getattr(Since, rule) for rule in RULES}
+    broken = {protocol for protocol, _, _ in BROKEN_RULES.values()}
+    assert introduced | broken == set(PINNED) - {1}  # Protocol 2 has replaced rules of the first.
 
 
 @pytest.mark.slow

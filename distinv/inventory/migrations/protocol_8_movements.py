@@ -16,8 +16,8 @@ def check_reports(command: Command, protocol: int) -> None:
     The version gate keeps such a command out of the log. If one got there anyway, a server of that
     release could decode it, and so would not stop with `UpgradeNeeded`.
     """
-    if protocol != Since.SHORTFALLS:
+    if not Since.SHORTFALLS <= protocol < Since.REPORTED_MOVES:
         return
     for operation in command.operations:
-        if operation.about.has_happened and operation.happened_since != protocol:
+        if operation.about.has_happened and operation.happened_since != Since.SHORTFALLS:
             raise error_of(Reason.ONLY_A_REQUEST)
