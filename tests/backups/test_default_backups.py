@@ -1,11 +1,13 @@
 """The backups of a server without `--backups`, and the alarm for a failed or overdue backup."""
 
+import os
 import shutil
 from datetime import timedelta
 
 import pytest
 from support.backup_shop import DAY, Shop
 from support.file_cluster import running
+from support.other_account import NEEDS_ROOT, OTHER_UID
 from support.polling import eventually
 
 from distinv.backups import folder
@@ -43,6 +45,19 @@ async def test_default_backups_are_taken_only_by_the_only_voter(shop):
         await shop.trade(days=3)
         assert len(shop.files()) == 1
         assert (await shop.client.cluster()).backup_problems == ()
+
+
+@NEEDS_ROOT
+async def test_default_backups_of_root_belong_to_the_owner_of_the_home(shop, tmp_path, monkeypatch):
+    home = tmp_path / "home"
+    home.mkdir()
+    os.chown(home, OTHER_UID, OTHER_UID)
+    monkeypatch.setenv("XDG_STATE_HOME", str(home / ".local" / "state"))
+    shop.use_default_folder()
+    async with shop.open():
+        await shop.stock_up()
+    assert len(shop.files()) == 1
+    assert {path.stat().st_uid for path in home.rglob("*")} == {OTHER_UID}
 
 
 async def test_unusable_default_folder_is_reported_and_the_shop_sells_on(shop):

@@ -7,17 +7,20 @@ from contextlib import AsyncExitStack
 
 import anyio
 import pytest
+from support.configs import with_timing
 from support.file_cluster import FileCluster, running
 from support.virtual_time import real_time
 
-from distinv import ConfigError, InvalidRequest, PermissionDenied, new_key
+from distinv import ConfigError, InvalidRequest, NoQuorum, PermissionDenied, new_key
 from distinv._util.paths import state_folder
-from distinv.client.admin.initializing import initialize
+from distinv.client.admin.initializing import _ask, initialize
+from distinv.config import SECOND
 from distinv.credentials import make_claims
 from distinv.runtime import known_servers, startup
 from distinv.runtime.maintenance.backup import back_up
 from distinv.runtime.maintenance.restore import restore
 from distinv.testing import MemoryCluster
+from distinv.testing.cluster import quick
 from distinv.testing.processes import ServerProcesses
 from distinv.wire.keyring import make_credential
 
@@ -44,6 +47,15 @@ async def test_empty_servers_with_a_key_or_insecure_found_no_cluster(tmp_path, c
         await anyio.sleep(LONG_S)
         assert [server.cluster_id for server in await client.status()] == [0, 0]
     assert "run `distinv init` once" in caplog.text
+
+
+async def test_client_of_a_waiting_server_is_told_of_init(tmp_path):
+    shop = FileCluster(tmp_path, expect=None, key=KEY)
+    async with shop.server(1), shop.client(key=KEY) as client:
+        with pytest.raises(NoQuorum, match=r"node-1 has no data.*`distinv init`"):
+            await client.list_items()
+        with pytest.raises(NoQuorum, match="`distinv init`"):
+            await client.put_item("MUG")
 
 
 @pytest.mark.slow
@@ -129,6 +141,66 @@ async def test_empty_server_exits_with_the_path_of_the_stopped_shop(shop, tmp_pa
         with pytest.raises(ConfigError, match=f"has its data in {tmp_path / 'node-1'}, and is not"):
             await shop.server(2, **options).open()
     assert await skus_at(shop, 1) == ["MUG"]
+
+
+@pytest.mark.parametrize("expect", [None, 1])
+async def test_init_refuses_with_the_path_of_the_stopped_shop(shop, tmp_path, expect, caplog):
+    path = f"has its data in {tmp_path / 'node-1'}"
+    async with shop.server(2, key=KEY, expect=expect), shop.client(key=KEY) as client:
+        with pytest.raises(InvalidRequest, match=f"{path}.*delete that data"):
+            await initialize(client, LONG_S)
+        (server,) = await client.status()
+        assert path in (await _ask(client, server.node, LONG_S)).detail
+        await anyio.sleep(LONG_S)
+        assert [server.cluster_id for server in await client.status()] == [0]
+    assert (path in caplog.text) == bool(expect)
+
+
+@pytest.mark.slow
+async def test_init_does_not_turn_to_a_machine_without_the_record(shop, monkeypatch):
+    async with shop.server(2, key=KEY), shop.client(key=KEY) as client:
+        monkeypatch.setenv("XDG_STATE_HOME", os.devnull)
+        async with shop.server(3, key=KEY):
+            with pytest.raises(InvalidRequest, match="On the machine of node-2"):
+                await initialize(client, LONG_S)
+
+
+@pytest.mark.slow
+async def test_init_creates_the_shop_again_after_its_data_is_deleted(shop, tmp_path):
+    shutil.rmtree(tmp_path / "node-1")
+    async with shop.server(2, key=KEY), shop.client(key=KEY) as client:
+        assert await initialize(client, LONG_S)
+
+
+@pytest.mark.slow
+async def test_init_refuses_while_a_server_without_a_key_searches(shop):
+    config = with_timing(quick(), discovery_window_us=LONG_S * SECOND)
+
+    async def start():
+        with pytest.raises(ConfigError, match="node-1"):
+            await shop.server(2, config=config).open()
+
+    async with anyio.create_task_group() as group, shop.client() as client:
+        group.start_soon(start)
+        with pytest.raises(InvalidRequest, match="node-1"):
+            await initialize(client, LONG_S)
+
+
+async def test_damaged_record_stops_only_an_empty_server(shop):
+    (record,) = (state_folder() / "servers").iterdir()
+    record.write_text("damaged")
+    with pytest.raises(ConfigError, match=f"{record} cannot be read"):
+        await shop.server(2).open()
+    assert await skus_at(shop, 1) == ["MUG"]
+    assert "node-1" in known_servers.describe_existing_data("shop")
+
+
+def test_unreadable_folder_of_records_may_hide_data():
+    folder = state_folder() / "servers"
+    state_folder().mkdir(parents=True)
+    assert known_servers.describe_existing_data("shop") == ""
+    folder.touch()  # Unlike a mode, this also keeps root from listing it.
+    assert f"{folder} cannot be read" in known_servers.describe_existing_data("shop")
 
 
 @pytest.mark.slow

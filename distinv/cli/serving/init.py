@@ -16,8 +16,8 @@ def add_to(commands: Commands) -> None:
         description="Create an empty cluster. Servers with a key or --insecure cannot know whether "
         "their cluster exists on a machine that they cannot reach, so they wait for this command. "
         "Start them with `distinv serve`, and then run it once, on one machine. It changes nothing "
-        "if the cluster answers. If the cluster's servers are only stopped or cut off, it creates "
-        "a second cluster.",
+        "if the cluster answers, and fails if the machine of a waiting server has its data. If the "
+        "data is on other machines, which are stopped or cut off, it creates a second cluster.",
     )
     add_client(parser)
     parser.set_defaults(run=run)

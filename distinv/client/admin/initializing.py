@@ -22,7 +22,7 @@ async def initialize(client: InventoryClient, timeout: Timeout) -> bool:
     """Create the client's cluster, and wait until it commits. Return False if it already exists.
 
     Raises:
-        InvalidRequest: No server that answers may found a cluster.
+        InvalidRequest: No server that answers may found a cluster, or one knows of its data.
         NoServer: No server answers.
         OutcomeUnknown: A server may have the permission, but the cluster does not commit yet.
         PermissionDenied: The client's credential lacks the right `operate`.
@@ -30,6 +30,9 @@ async def initialize(client: InventoryClient, timeout: Timeout) -> bool:
     servers = await client.status(digest=False, timeout=timeout)
     if any(server.cluster_id or server.joins for server in servers):
         return False
+    for server in servers:
+        if server.existing_data:  # The servers on other machines would not refuse.
+            raise InvalidRequest(f"On the machine of {server.name}, {server.existing_data}.")
     refusals = []
     try:
         # With this order, a repeated command asks the same server again.

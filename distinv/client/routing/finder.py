@@ -8,17 +8,26 @@ a current server. `is_urgent` is true if there is none, or if that server has no
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import NamedTuple
 
 from distinv.client.availability import ConnectionProblems
 from distinv.client.context import Context
 from distinv.client.retries import Backoff
 from distinv.client.routing.dialer import Dialer
-from distinv.client.routing.servers import Server, ServerTable
+from distinv.client.routing.servers import Server, ServerTable, host_and_port
 from distinv.entry import NodeId
 from distinv.wire.codec import encode
 from distinv.wire.events import Incoming
-from distinv.wire.messages import Beacon, ClusterDissolved, Discover, Ping
+from distinv.wire.messages import Beacon, ClusterDissolved, Discover, Ping, ServerInfo
 from distinv.wire.passing_over import PassingOver
+
+_SILENT_BEACONS = 3
+"""Number of beacon intervals after which a namesake counts as stopped."""
+
+
+class _Namesake(NamedTuple):
+    server: ServerInfo
+    heard_at: int
 
 
 class Finder:
@@ -52,6 +61,8 @@ class Finder:
         """
         self._duplicate_clusters: dict[int, int] = {}
         """Ids of other clusters with the same name, with the time at which each was first seen."""
+        self._namesakes: dict[int, _Namesake] = {}
+        """Those of the other clusters that had a leader and data, by id."""
         self._search_backoff = Backoff(context.random, timing.client_ping_us, timing.beacon_us)
         self.search_at = 0
         self._searched_at: int | None = None
@@ -93,6 +104,15 @@ class Finder:
         is_other = beacon.cluster_id not in (0, self._endpoint.cluster_id)
         return is_other and not self.dialer.is_stray(incoming.address)
 
+    def serving_namesakes(self, now: int) -> list[ServerInfo]:
+        """Return one server of each other cluster of this name that has a leader and data."""
+        since = now - _SILENT_BEACONS * self._timing.beacon_us
+        return [
+            namesake.server
+            for cluster_id, namesake in self._namesakes.items()
+            if cluster_id != self._endpoint.cluster_id and namesake.heard_at > since
+        ]
+
     def _note_other_cluster(
         self, incoming: Incoming, beacon: Beacon, now: int, *, is_connected: bool
     ) -> None:
@@ -100,6 +120,10 @@ class Finder:
         self.problems.foreign(incoming.address, beacon.cluster_id)
         if len(self._duplicate_clusters) < self._context.limits.servers_max:
             self._duplicate_clusters.setdefault(beacon.cluster_id, now)
+        if beacon.leader and beacon.has_data and beacon.cluster_id in self._duplicate_clusters:
+            address = host_and_port(incoming.address)
+            server = ServerInfo(incoming.peer, beacon.server_name, address, "", 0, False)
+            self._namesakes[beacon.cluster_id] = _Namesake(server, now)
         if is_connected or not self._is_bound():
             return
         # A cluster that ran at the same time as the client's own cannot be a restore of it.
@@ -116,6 +140,7 @@ class Finder:
         if address == incoming.address:
             server.beacon_at = now
         server.follows = beacon.leader
+        server.awaits_init = beacon.awaits_init
         server.role = beacon.role or server.role
         server.set_time_without_leader(beacon.no_quorum_us, now)
         self.table.update_lag(server, beacon.commit)

@@ -64,6 +64,8 @@ class Server:
     follows: int | None = None
     """Id of the server's leader, 0 if it has none, or None if this is unknown."""
     suspect: bool = field(default=False, kw_only=True)
+    awaits_init: bool = field(default=False, kw_only=True)
+    """Whether the server is empty, and founds no cluster without `distinv init`."""
     role: str = ""
     """Role as reported by the servers, such as leader, follower, learner or unreachable."""
     votes: bool | None = None

@@ -14,6 +14,7 @@ from support.file_cluster import FileCluster, running
 
 from distinv import InventoryStore
 from distinv.errors import ConfigError
+from distinv.runtime import known_servers
 from distinv.runtime.maintenance import recovery
 from distinv.runtime.maintenance.backup import back_up
 from distinv.runtime.maintenance.ownership import inherit_owner
@@ -150,3 +151,11 @@ def test_unrelated_files_and_link_targets_stay_owned_by_root(state: Path, node: 
     (node / "keyring").symlink_to(outside)
     inherit_owner(node)
     assert {path.stat().st_uid for path in kept} == {0}
+
+
+def test_record_of_root_belongs_to_the_owner_of_the_state_folder(state, node, monkeypatch):
+    monkeypatch.setenv("XDG_STATE_HOME", str(state / ".local" / "state"))
+    known_servers.record_server("shop", node)
+    assert owners(state) == {(SERVICE, SERVICE)}
+    with as_user(SERVICE):
+        assert known_servers.data_directories("shop") == [node]
