@@ -51,6 +51,19 @@ async def assert_closed(shop):
             pytest.fail("the server has started without its backups")
 
 
+async def test_current_files_open_only_in_place_of_the_older_copy(shop, older, tmp_path):
+    await sell(shop)
+    current = shutil.copytree(shop.data, tmp_path / "current")
+    put_back(older, shop.data)
+    with pytest.raises(StorageError, match="was rolled back"):
+        await sell(shop)
+    shutil.copytree(current, shop.data, dirs_exist_ok=True)
+    with pytest.raises(StorageError, match="Copying newer files over it is not enough"):
+        await sell(shop)
+    put_back(current, shop.data)
+    assert await sell(shop) == 998
+
+
 async def test_older_copy_never_opens_and_a_restored_backup_does(shop, older):
     async with shop.open():
         await shop.trade(days=2)

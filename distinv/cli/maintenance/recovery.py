@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import argparse
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from distinv._util.paths import real_path
 from distinv._util.times import format_time
 from distinv.cli.connection import with_client
 from distinv.cli.options import (
@@ -58,6 +59,11 @@ _NEXT_RENAMED = "This is a separate cluster, so cluster {original!r} is not affe
 _REVOCATIONS_LOST = (
     "Credentials that were revoked after {since} work again. Repeat each `distinv revoke` as soon "
     "as the server runs."
+)
+
+_OLD_DIRECTORIES = (
+    "This machine still has data of cluster {name!r} in {directories}. Stop any server that uses "
+    "it, and move it aside, because it could sell the same goods."
 )
 
 _LOG_WARNING = (
@@ -243,7 +249,19 @@ def _restore(options: argparse.Namespace) -> int:
     caution = ""
     if found.original_name:  # The file of an `InventoryStore` has no credentials.
         caution = _REVOCATIONS_LOST.format(since="the backup")
-    return _report(options, found, done, _advice_after_restore(options, found), caution=caution)
+    advice = _advice_after_restore(options, found)
+    old = _old_directories(found.cluster_name, new=options.data)
+    return _report(options, found, done, advice, caution=caution, old_directories=old)
+
+
+def _old_directories(cluster_name: str, *, new: Path | None) -> list[str]:
+    """Return this machine's directories that have data of the cluster, except for the new one."""
+    from distinv.runtime.known_servers import data_directories
+
+    directories = [str(directory) for directory in data_directories(cluster_name)]
+    if new is None:
+        return directories
+    return [directory for directory in directories if directory != real_path(new)]
 
 
 def _advice_after_restore(options: argparse.Namespace, found: BackupInfo) -> str:
@@ -287,7 +305,8 @@ def _recover(options: argparse.Namespace) -> int:
             done = "created a shared log for"
             advice = _NEXT_ON_LOG
     caution = _REVOCATIONS_LOST.format(since="that time")
-    return _report(options, recovered, done, advice, caution=caution)
+    old = _old_directories(found.cluster_name, new=options.data if options.log is None else None)
+    return _report(options, recovered, done, advice, caution=caution, old_directories=old)
 
 
 def _report(
@@ -298,6 +317,7 @@ def _report(
     *,
     caution: str = "",
     rejection: str = "",
+    old_directories: Sequence[str] = (),
 ) -> int:
     from distinv.model import datetime_of
 
@@ -332,6 +352,10 @@ def _report(
     if caution:
         value["caution"] = caution
         lines.append(caution)
+    if old_directories:
+        value["old_directories"] = old_directories
+        directories = ", ".join(old_directories)
+        lines.append(_OLD_DIRECTORIES.format(name=found.cluster_name, directories=directories))
     if advice:
         lines.append(advice)
     return show_lines(options, value, *lines)

@@ -29,8 +29,10 @@ def check_not_rolled_back(data_dir: Path, cluster_name: str) -> None:
 def rolled_back_error(data_dir: Path, cluster_name: str) -> StorageError:
     return StorageError(
         f"{data_dir} was rolled back to an older copy: it lacks commands that this server has "
-        "confirmed. The server stays closed, because it could sell the same goods again. Move the "
-        "directory aside, and put back the current one or restore a backup with `distinv restore`. "
+        "confirmed. The server stays closed, because it could sell the same goods again. Copying "
+        f"newer files over it is not enough, because its file {ROLLED_BACK_FILE!r} remains. Move "
+        "the whole directory aside, and then put back the current one or restore a backup with "
+        "`distinv restore`. "
         "To accept the loss instead, run `distinv recover --data "
         f"{quote(str(data_dir))} --force {quote(cluster_name)}`. If another server has the "
         'current data, first see "Rolled-back disk" in docs/run/troubleshooting.md'

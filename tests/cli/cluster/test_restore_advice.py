@@ -54,3 +54,22 @@ def test_restore_and_recover_say_that_later_revocations_are_lost(tmp_path, capsy
     assert warning in output("restore", backup, data="second")
     assert warning in json.loads(output("restore", backup, "--json", data="third"))["caution"]
     assert "work again" in output("recover", "--force", "shop", data="first")
+
+
+@pytest.mark.slow
+def test_restore_and_recover_name_the_old_directories_of_this_machine(tmp_path, capsys):
+    def output(*command, data):
+        assert main([*map(str, command), "--data", str(tmp_path / data)]) == 0
+        return capsys.readouterr().out
+
+    with InventoryStore(tmp_path / "stock.db") as store:
+        store.put_item("MUG")
+    restore = "restore", tmp_path / "stock.db", "--cluster"
+    old = f"still has data of cluster 'shop' in {tmp_path / 'first'}. "
+    assert "still has data" not in output(*restore, "shop", data="first")
+    assert "still has data" not in output(*restore, "drill", data="drill")
+    assert old in output(*restore, "shop", data="second")
+    assert old in output("recover", "--force", "shop", data="second")
+    (tmp_path / "first").rename(tmp_path / "first.old")
+    printed = json.loads(output(*restore, "shop", "--json", data="third"))
+    assert printed["old_directories"] == [str(tmp_path / "second")]
