@@ -9,6 +9,7 @@ import anyio
 import pytest
 from support.configs import with_timing
 from support.file_cluster import FileCluster, running
+from support.polling import eventually
 from support.virtual_time import real_time
 
 from distinv import ConfigError, InvalidRequest, NoQuorum, PermissionDenied, new_key
@@ -127,6 +128,7 @@ async def shop(tmp_path, on_this_machine):
     shop = FileCluster(tmp_path, expect=None)
     async with running(shop.server(1)), shop.client() as client:
         await client.put_item("MUG")
+        await eventually(lambda: known_servers.data_directories("shop"))  # A thread writes it.
     return shop
 
 
