@@ -87,6 +87,7 @@ NO_NAMES = {
 """Commands that print only plain lines."""
 OF_SERVERS = {
     "serve",
+    "init",
     "status",
     "doctor",
     "leave",
