@@ -250,18 +250,20 @@ def _restore(options: argparse.Namespace) -> int:
     if found.original_name:  # The file of an `InventoryStore` has no credentials.
         caution = _REVOCATIONS_LOST.format(since="the backup")
     advice = _advice_after_restore(options, found)
-    old = _old_directories(found.cluster_name, new=options.data)
+    old = _old_directories(options, found)
     return _report(options, found, done, advice, caution=caution, old_directories=old)
 
 
-def _old_directories(cluster_name: str, *, new: Path | None) -> list[str]:
+def _old_directories(options: argparse.Namespace, new: BackupInfo) -> list[str]:
     """Return this machine's directories that have data of the cluster, except for the new one."""
     from distinv.runtime.known_servers import data_directories
 
-    directories = [str(directory) for directory in data_directories(cluster_name)]
-    if new is None:
+    directories = [str(directory) for directory in data_directories(new.cluster_name)]
+    if options.log is not None:
         return directories
-    return [directory for directory in directories if directory != real_path(new)]
+    # `--data .` no longer resolves, because the working directory has been replaced.
+    new_directory = real_path(new.path.parent)
+    return [directory for directory in directories if directory != new_directory]
 
 
 def _advice_after_restore(options: argparse.Namespace, found: BackupInfo) -> str:
@@ -305,7 +307,7 @@ def _recover(options: argparse.Namespace) -> int:
             done = "created a shared log for"
             advice = _NEXT_ON_LOG
     caution = _REVOCATIONS_LOST.format(since="that time")
-    old = _old_directories(found.cluster_name, new=options.data if options.log is None else None)
+    old = _old_directories(options, recovered)
     return _report(options, recovered, done, advice, caution=caution, old_directories=old)
 
 
