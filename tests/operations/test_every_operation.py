@@ -103,6 +103,8 @@ def test_every_operation_has_an_example():
     drawn = {type(operation_of(steps)) for name in COMMANDS for steps in examples(name)}
     cart = Reservation(1, "held", (), None, EPOCH)  # The examples name reservations by id.
     drawn.add(type(calls.amend(cart, {"A": 1}).operations[0]))
+    # The examples apply stocktakes without uncertain lines.
+    drawn.add(type(calls.apply_count(1, sides={"A": "counted"}).operations[0]))
     public = {each for each in d.OPERATION_SINCE if each.right != "operate"} - {SetMemo}
     assert public - drawn == set(), "no exported builder in api/builders/ creates these operations"
 
