@@ -138,7 +138,7 @@ def add_to(commands: Commands) -> None:
         type=_sku_and_side,
         action="append",
         help="for an uncertain line, whether the goods moved on shelves that were already "
-        "'counted' or still 'uncounted'; repeat it for each such line",
+        "'counted' or still 'uncounted'; repeat it for each such line (default: refuse them)",
     )
     add_metadata(applied)
     discarded = add_command(

@@ -32,12 +32,12 @@ def plant_bug(request, monkeypatch):
     execute, write = Execution.execute, Tables.write
     poisoned = []
 
-    def failing_execute(self, command, actor):
+    def failing_execute(self, command, *sender):
         if command.key == "fatal":
             if request.param == "applying":
                 raise ZeroDivisionError("planted")
             poisoned.append(self._tables)
-        return execute(self, command, actor)
+        return execute(self, command, *sender)
 
     def failing_write(self):
         if any(self is tables for tables in poisoned):
