@@ -52,6 +52,10 @@ class OverwriteRule:
             return replace(change, delta=change.delta + released)
         return change
 
+    def is_overwritten(self) -> bool:
+        """Return whether an overwrite that is in force was entered after the command."""
+        return self._last_overwrite(after=self._mistake.record.seq) > 0
+
     def _is_absorbed(self, events: Sequence[LevelEvent]) -> bool:
         """Return whether an overwrite that is in force was entered after the mistake."""
         seqs = [self._mistake.record.seq]

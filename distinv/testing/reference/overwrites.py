@@ -5,7 +5,7 @@ An overwrite sets a level without being a count. Only the importer and older cli
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from distinv.testing.reference import allowances
 from distinv.testing.reference.history import readable
@@ -39,6 +39,12 @@ def with_overwrites(
         released = _released(state, key, outcome, min(overwrite_seqs))
         return outcome._replace(delta=outcome.delta + released)
     return outcome
+
+
+def check_not_overwritten(state: State, keys: Iterable[LevelKey], seq: int) -> None:
+    """Reject if one of these levels has been overwritten since the command at `seq`."""
+    if any(_last_overwrite(state, key) > seq for key in keys):
+        raise Rejection("rejected")
 
 
 def _released(state: State, key: LevelKey, outcome: Outcome, overwrite_seq: float) -> int:

@@ -17,6 +17,7 @@ from distinv.testing.reference.declarations import (
     is_movement_kind,
     is_sale_kind,
 )
+from distinv.testing.reference.overwrites import check_not_overwritten
 from distinv.testing.reference.quantities import Lines, Part, negated, nonzero
 from distinv.testing.reference.rejections import Rejection, find
 from distinv.testing.reference.reversal_plan import Reversal, plan_reversal
@@ -73,6 +74,8 @@ def reverse(
         is_return = location is not None or not restock or (lines and not given_reason)
         if not is_return and given_reason.lower() not in _CLEAR_REASONS:
             _check_not_counted(state, reversal)
+            if not reversal.is_movement:
+                check_not_overwritten(state, reversal.deltas, reversal.seq)
     if reversal.is_movement and not reverses_counts(reversal):  # A count cannot be returned.
         cover_or_check(state, uncounted(state, negated(reversal.deltas)))
         book(state, reversal.deltas)

@@ -38,7 +38,7 @@ def import_text(shop, tmp_path, kind, text, **options):
         (receive(5), {}, 20),
         (receive(5), {"units": 2}, 20),
         (receive(5), {"reason": "returned"}, 15),
-        (sell(5), {}, 20),
+        (sell(5), {"reason": "correction"}, 20),
         (sell(5), {"units": 2, "reason": "correction"}, 20),
         (sell(5), {"units": 2}, 22),
         (sell(5), {"reason": "too small"}, 25),
@@ -54,6 +54,23 @@ def test_overwrite_absorbs_a_correction_but_not_a_return(history, mistake, optio
     history.run(reverse(reversal))
     assert history.mugs() == 20
     assert history.machine.problems() == []
+
+
+def test_plain_reverse_of_an_overwritten_sale_needs_a_reason(history):
+    sale = history.run(sell(2))
+    history.run(overwrite(8))
+    assert history.rejection(reverse(sale)) == Reason.REASON_NEEDED
+    history.run(reverse(sale, reason="returned"))
+    assert history.mugs() == 10
+
+
+def test_plain_reverse_of_a_sale_needs_no_reason_without_a_later_overwrite_in_force(history):
+    history.run(overwrite(12))
+    sale = history.run(sell(2))
+    history.run(reverse(history.run(overwrite(3))))
+    history.run(overwrite(1, location="back"))
+    history.run(reverse(sale))
+    assert history.mugs() == 12
 
 
 def test_correction_changes_an_overwritten_level_under_protocol_9():
