@@ -7,42 +7,58 @@ week. A retry thus finds that id again, even if the earlier deliveries have been
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from datetime import datetime
 from hashlib import sha256
+from typing import NamedTuple
 
 from distinv._util.messages import Message
 from distinv.api.backend import Backend
 from distinv.errors import OutcomeUnknown
-from distinv.files.booking.reimport import id_after_undos
+from distinv.files.booking.reimport import has_begun, id_after_undos
 from distinv.files.questions import answer, asking
 from distinv.model import Question, Receipt, datetime_of
 
 _WEEK_US = 7 * 24 * 3_600 * 1_000_000
 
 
-async def generated_id(backend: Backend, digest: str, kind: str, repeated_file: str | None) -> str:
-    """Return the id for a file with this hash, before any `~2` for an undo is added.
+class ChosenId(NamedTuple):
+    import_id: str
+    undone: Sequence[str] = ()
+    """The ids of the undone imports that this one follows."""
+    has_begun: bool = False
+    """Whether an earlier run has sent a batch. A rerun must send the same batches."""
+
+
+async def given_id(backend: Backend, import_id: str, kind: str) -> ChosenId:
+    """Return the user's id, or its successor if it has been undone."""
+    import_id, undone = await id_after_undos(backend, import_id, kind)
+    return ChosenId(import_id, undone, await has_begun(backend, import_id))
+
+
+async def generated_id(
+    backend: Backend, digest: str, kind: str, repeated_file: str | None
+) -> ChosenId:
+    """Return the id for a file with this hash.
 
     Raises AnswerNeeded if the file was booked over a week ago, unless `repeated_file` answers that.
     """
     now_us = backend.clock_us()
-    week_ago = datetime_of(now_us - _WEEK_US)
     this_weeks_id = _id_in_week(digest, now_us)
     last_weeks_id = _id_in_week(digest, now_us - _WEEK_US)
-    if await _begun_at(backend, this_weeks_id):
-        return this_weeks_id
-    if await _begun_at(backend, last_weeks_id):
-        booked_at = await _booked_at(backend, last_weeks_id, kind)
-        if booked_at is None or booked_at > week_ago:  # It was undone, or this is its retry.
-            return last_weeks_id
-        earlier_id = last_weeks_id
-    else:
-        booked_at = await _booked_at(backend, digest, kind)
-        earlier_id = digest
+    import_id, undone = await id_after_undos(backend, digest, kind)
+    begun_at = await _begun_at(backend, [import_id, this_weeks_id, last_weeks_id])
+    if this_weeks_id in begun_at:
+        return await given_id(backend, this_weeks_id, kind)
+    if last_weeks_id in begun_at:
+        import_id, undone = await id_after_undos(backend, last_weeks_id, kind)
+        begun_at = await _begun_at(backend, [import_id])
+    booked_at = begun_at.get(import_id)
+    week_ago = datetime_of(now_us - _WEEK_US)
     if booked_at is None or booked_at > week_ago or repeated_file == "skip":
-        return earlier_id
+        return ChosenId(import_id, undone, has_begun=booked_at is not None)
     if repeated_file == "book":
-        return this_weeks_id
+        return ChosenId(this_weeks_id)
     raise asking(_question(booked_at))
 
 
@@ -51,24 +67,20 @@ def _id_in_week(digest: str, time_us: int) -> str:
     return sha256(f"{digest} {time_us // _WEEK_US}".encode()).hexdigest()[: len(digest)]
 
 
-async def _booked_at(backend: Backend, import_id: str, kind: str) -> datetime | None:
-    """Return when the import began that has not been undone, or None if there is none."""
-    if not backend.is_partitioned:  # Partitions have no undo.
-        import_id, _ = await id_after_undos(backend, import_id, kind)
-    return await _begun_at(backend, import_id)
+async def _begun_at(backend: Backend, import_ids: Sequence[str]) -> dict[str, datetime]:
+    """Return the time of each import's batch 1, or of the no-op 0 that replaces it, if any."""
+    ids_by_key = {f"{each}:{number}": each for each in import_ids for number in (0, 1)}
+    times = await backend.run_each(_applied_at, ids_by_key)
+    return {each: at for each, at in zip(ids_by_key.values(), times, strict=True) if at}
 
 
-async def _begun_at(backend: Backend, import_id: str) -> datetime | None:
-    """Return the time of batch 1, or of the no-op 0 that replaces it, or None without either."""
-    for number in 1, 0:
-        try:
-            receipt = await backend.resolve(f"{import_id}:{number}", None)
-        except OutcomeUnknown:
-            # Only some partitions have applied the batch, so this run must complete it.
-            return datetime_of(backend.clock_us())
-        if isinstance(receipt, Receipt):
-            return receipt.at
-    return None
+async def _applied_at(backend: Backend, key: str) -> datetime | None:
+    try:
+        receipt = await backend.resolve(key, None)
+    except OutcomeUnknown:
+        # Only some partitions have applied the batch, so this run must complete it.
+        return datetime_of(backend.clock_us())
+    return receipt.at if isinstance(receipt, Receipt) else None
 
 
 def _question(booked_at: datetime) -> Question:
