@@ -8,7 +8,7 @@ from pkgutil import resolve_name
 
 import pytest
 from documents import DOCS
-from public_api import LISTING, make_listing
+from public_api import make_listing
 
 PAGES = [DOCS.parent / "README.md", *sorted(DOCS.rglob("*.md"))]
 _NAMED = re.compile(r"(?:`|from |import )(distinv(?:\.\w+)+)\b(?!\.\w)")
@@ -44,7 +44,7 @@ def imported_names() -> set[str]:
 
 @pytest.mark.slow
 def test_every_documented_name_is_recorded_as_public_api() -> None:
-    listing = make_listing(LISTING.read_text("utf-8"))
+    listing = make_listing()
     recorded = set(re.findall(r"^[\w.]+", listing, re.MULTILINE))
     documented = imported_names().union(names())
     # The listing has no lines for modules, which the manual also names as loggers and programs.

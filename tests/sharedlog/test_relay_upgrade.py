@@ -99,8 +99,8 @@ async def test_new_protocol_keeps_the_recorded_limits_while_the_relays_disagree(
     limits, sellable, monkeypatch
 ):
     (ensure,) = calls.put_location("yard", sellable=None).operations
-    monkeypatch.setitem(commands.OPERATION_SINCE, type(ensure), NEWEST_PROTOCOL)
     async with old_shop() as (cluster, client):
+        monkeypatch.setitem(commands.OPERATION_SINCE, type(ensure), NEWEST_PROTOCOL)
         await upgrade(cluster, 0, **limits)
         await upgrade(cluster, 1)
         await anyio.sleep(DISCOVERY_S)
