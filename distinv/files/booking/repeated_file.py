@@ -57,7 +57,7 @@ async def generated_id(
     week_ago = datetime_of(now_us - _WEEK_US)
     if booked_at is None or booked_at > week_ago or repeated_file == "skip":
         return ChosenId(import_id, undone, has_begun=booked_at is not None)
-    if repeated_file == "book":
+    if repeated_file == "book" or kind == "items":  # A list of items moves no stock.
         return ChosenId(this_weeks_id)
     raise asking(_question(booked_at))
 

@@ -60,6 +60,15 @@ def test_standing_order_is_booked_monthly_and_its_retries_are_skipped(
     assert shop.store.available("MUG") == 30
 
 
+def test_list_of_items_is_applied_again_without_a_question(shop: Shop) -> None:
+    shop.file.write_text("sku,name\nMUG,Blue mug\n")
+    shop.store.import_file(shop.file, kind="items")
+    shop.store.put_item("MUG", name="Cup")
+    shop.day = 8
+    assert shop.store.import_file(shop.file, kind="items").applied == 1
+    assert shop.store.get_item("MUG").name == "Blue mug"
+
+
 def test_import_with_its_own_id_is_skipped_at_any_time(shop: Shop) -> None:
     shop.receive(0, import_id="PO-7")
     assert shop.receive(400, import_id="PO-7").replayed == 1
