@@ -40,9 +40,12 @@ _EMBEDDED = re.compile(r'Cluster\("(\w+)", data_dir="([^"]+)".*cluster\.serve\(\
 
 def steps(section: str) -> Iterator[tuple[str, str]]:
     """Yield a section's steps, each as "python" and a program, or as "sh" and some commands."""
-    for program, arguments in _ROW.findall(section):
-        yield "sh", f"python examples/{program} {arguments}"
-    for block in _BLOCK.finditer(section):
+    found = [*_ROW.finditer(section), *_BLOCK.finditer(section)]
+    for block in sorted(found, key=re.Match.start):
+        if block.re is _ROW:
+            program, arguments = block.groups("")
+            yield "sh", f"python examples/{program} {arguments}"
+            continue
         match block["language"]:
             case "console":
                 yield "sh", "\n".join(re.findall(r"^\$ (.*)", block["text"], re.MULTILINE))
