@@ -6,7 +6,7 @@ import shutil
 
 from msgspec.structs import replace
 
-from distinv import InventoryStore, OutcomeUnknown, Unavailable, VersionMismatch
+from distinv import InventoryStore, OutcomeUnknown, Unavailable
 from distinv.api.backend import Backend, backend_of
 from distinv.api.blocking import run_now
 from distinv.errors import DistinvError, Refused
@@ -49,8 +49,6 @@ class Connection(Backend):
 
     async def send(self, call, timeout):
         fault = self._begin(is_command=True)
-        if not self.shop.is_upgraded and any(each.about.has_happened for each in call.operations):
-            raise VersionMismatch("One server is too old.")
         if fault is None:
             return await backend_of(self.shop.store).send(call, timeout)
         if fault.startswith("delayed"):
@@ -138,7 +136,6 @@ class TillShop:
         self.desks = []
         self.files = 0
         self.cluster_id = 0
-        self.is_upgraded = True
         self.store = InventoryStore(clock=lambda: self.now_us)
 
     def close(self):
