@@ -158,7 +158,8 @@ class HttpTill:
         return await self._command("/reservations", lines, **options)
 
     async def fulfill(self, reservation: int) -> Any:
-        return await self._request("POST", f"/reservations/{reservation}/fulfill", {})
+        path = f"/reservations/{reservation}/fulfill"
+        return await self._request("POST", path, {}, uuid4().hex)
 
     async def available(self, sku: str, **options: Any) -> int:
         return (await self._query(f"/available/{sku}", **options)).available

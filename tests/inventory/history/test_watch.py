@@ -64,6 +64,7 @@ def test_watch_reports_one_change_per_command_and_signal(busy: CheckedStore) -> 
         ("reserve", "cart"),
         ("low_stock", None),
         ("expire", None),
+        ("no_longer_low", None),
         ("reserve", None),
         ("commit", None),
         ("fulfill", None),

@@ -7,7 +7,7 @@ import csv
 import pytest
 from support.web.markup import cells
 
-from distinv import InvalidRequest, calls
+from distinv import calls
 from distinv.inventory.protocol.queries import FormerUnitsQuery
 from distinv.testing import jumping_clock
 
@@ -80,14 +80,9 @@ async def test_booking_and_chart_do_not_mix_units(shop):
 
 
 @pytest.mark.slow
-async def test_only_changed_items_need_the_query_and_servers_may_reject_it(shop, monkeypatch):
+async def test_only_changed_items_need_the_query(shop, monkeypatch):
     asked = []
-
-    def reject(query, limits):
-        asked.append(query)
-        raise InvalidRequest("The request is not a valid query.")
-
-    monkeypatch.setattr(FormerUnitsQuery, "check", reject)
+    monkeypatch.setattr(FormerUnitsQuery, "check", lambda query, limits: asked.append(query))
     await book(shop, [CREATE], [RECEIVE])
     assert await downloaded(shop) == ["1.5 kg"]
     assert not asked
