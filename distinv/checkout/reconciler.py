@@ -16,10 +16,12 @@ from attrs import frozen
 
 from distinv.api import paging
 from distinv.api.backend import WINDOW, Backend
+from distinv.api.kits import read_kits
 from distinv.api.memos import WithMemo, list_with_memos
 from distinv.checkout import doubts, queues
-from distinv.checkout.baskets import is_matched_by, unlocated
+from distinv.checkout.baskets import Basket, is_matched_by, unlocated
 from distinv.checkout.context import Shop
+from distinv.checkout.kits import in_parts, possible_kits
 from distinv.checkout.orders import lines_of
 from distinv.checkout.settlement import DryRun, Settlement
 from distinv.checkout.statements import OrderStatus, Statement, report_of
@@ -46,6 +48,9 @@ class OpenOrders:
 
     def rows_of(self, number: str) -> list[WithMemo]:
         return self.orders.get(number, [])
+
+    def open_lines(self, number: str) -> Basket:
+        return lines_of(row.reservation for row in self.rows_of(number))
 
     def is_waiting(self, number: str) -> bool:
         return any(row.reservation.state == "waiting" for row in self.rows_of(number))
@@ -138,6 +143,9 @@ class Reconciliation:
     async def _check_and_ship(self, listed: OpenOrders) -> None:
         reports = self._unchecked
         self._unchecked = {}
+        if reports:
+            with self._working_on(next(iter(reports))):
+                reports = await self._without_agreeing_kits(reports, listed)
         doubtful = [
             number for number in reports if not _differs(reports[number], listed.rows_of(number))
         ]
@@ -153,7 +161,25 @@ class Reconciliation:
                     await self._ship(number, report)
                 else:
                     self._settlements[number].accept(outcome)
-                    self._note_if_waiting(number, report, listed)
+                    self._note_if_waiting(number, outcome.statement, listed)
+
+    async def _without_agreeing_kits(
+        self, reports: dict[str, Statement], listed: OpenOrders
+    ) -> dict[str, Statement]:
+        """Drop the reports that differ from the listing only because it has their kits' parts."""
+        skus = []
+        for number, report in reports.items():
+            if listed.rows_of(number) and not report.parcels:
+                skus += possible_kits(report.lines or (), listed.open_lines(number))
+        kits = await read_kits(self._shop.backend, skus)
+        others = {}
+        for number, report in reports.items():
+            replaced = in_parts(report, kits)
+            if _agrees(replaced, listed.rows_of(number)):
+                self._note_if_waiting(number, replaced, listed)
+            else:
+                others[number] = report
+        return others
 
     async def _dry_run(self, listed: OpenOrders, backend: Backend, number: str) -> DryRun | None:
         """Return the outcome for an order, or None if the order needs a real run."""

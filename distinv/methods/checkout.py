@@ -59,7 +59,8 @@ class Checkout:
                 `locations`. `reconcile` reserves those when they have all arrived.
 
         Returns:
-            The reserved lines with their locations. Shipped and waiting units are not included.
+            The reserved lines with their locations, and with parts in place of kits. Shipped and
+            waiting units are not included.
 
         Raises:
             InsufficientStock: Too few units are available, and the earlier basket stays reserved.

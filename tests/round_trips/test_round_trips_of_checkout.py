@@ -101,6 +101,19 @@ def test_blocking_reconciler_asks_and_warns_in_the_calling_thread(caplog):
 
 
 @pytest.mark.anyio
+async def test_sellable_looks_for_kits_without_another_round_trip():
+    async with DistantCluster() as cluster, cluster.client() as inventory:
+        await inventory.execute(OPENING)
+        checkout = Checkout(inventory, "web")
+        await checkout.reserve(1, BASKET)
+        with cluster.measure() as reserved:
+            await checkout.sellable(1, ["MUG"])
+        with cluster.measure() as unreserved:
+            await checkout.sellable(1, ["MUG", "CUP"])
+    assert round(unreserved.trips) == round(reserved.trips) == 3
+
+
+@pytest.mark.anyio
 async def test_preorder_reads_its_lines_together():
     async def cost_at(lines):
         basket = {f"S{number}": 2 for number in range(lines)}

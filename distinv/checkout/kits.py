@@ -1,0 +1,53 @@
+"""Replaces the kits in a statement, because reservations and the ledger have only their parts."""
+
+from __future__ import annotations
+
+from collections import Counter
+
+from attrs import evolve
+
+from distinv.api.backend import Backend
+from distinv.api.kits import read_kits
+from distinv.checkout.baskets import Basket, skus_of, summed, unlocated, without
+from distinv.checkout.orders import Order
+from distinv.checkout.statements import Parcel, Statement
+from distinv.inventory.protocol.kits import Kits, parts_of
+from distinv.model import Line
+
+
+async def read_kits_of(backend: Backend, statement: Statement, order: Order) -> Kits:
+    """Return the kits that a settlement must replace. Most orders need no query for that."""
+    if not (order.open or order.shipped or statement.parcels or statement.may_wait):
+        return {}  # The lines go into one new reservation, where the servers replace them.
+    unshipped = without(unlocated(statement.all_units), order.shipped)
+    return await read_kits(backend, possible_kits(unshipped, order.open_lines))
+
+
+def possible_kits(lines: Basket, open_lines: Basket) -> list[str]:
+    """Return the SKUs of some lines, except those in a reservation, which cannot be kits."""
+    return sorted(skus_of(lines) - skus_of(open_lines))
+
+
+def in_parts(statement: Statement, kits: Kits, shipped: Basket = ()) -> Statement:
+    """Replace the kits, except for the units that were `shipped` before their item became one."""
+    if not kits:
+        return statement
+    sold: Counter[str] = Counter()
+    for line in shipped:
+        sold[line.sku] += line.quantity
+    lines = statement.lines
+    if lines is not None:
+        lines = _basket_in_parts(lines, kits, sold.copy())  # The lines include the parcels.
+    parcels = [
+        Parcel(_basket_in_parts(parcel.lines, kits, sold), parcel.time_us)
+        for parcel in statement.parcels
+    ]
+    return evolve(statement, lines=lines, parcels=tuple(parcels))
+
+
+def _basket_in_parts(basket: Basket, kits: Kits, sold: Counter[str]) -> Basket:
+    return summed(
+        Line(sku, quantity, line.location)
+        for line in basket
+        for sku, quantity in parts_of(line.sku, line.quantity, kits, sold)
+    )
