@@ -9,6 +9,7 @@ import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from functools import partial
 from queue import SimpleQueue
 from threading import Event
 
@@ -28,9 +29,10 @@ def threads(monkeypatch):
     class Threads:
         @staticmethod
         def start_new_thread(function, arguments):
-            functions.append(function)
+            functions.append(partial(function, *arguments))
 
     monkeypatch.setattr(checkpoints, "_thread", Threads)
+    monkeypatch.setattr(checkpoints, "_starting", set())
     monkeypatch.setattr(checkpoints, "DELAY_S", 0)
     monkeypatch.setattr(checkpoints, "_RETRY_S", 0)
     return functions
@@ -185,8 +187,18 @@ def test_exit_waits_for_a_checkpoint_and_allows_no_other(path, threads, monkeypa
     with InventoryStore(path) as store:
         ends = during_checkpoint(monkeypatch, threads.pop(), checkpoints._end_checkpoints)
         store.put_item("MUG")
-        threads.pop()()
+        assert not threads
         assert ends == ["checkpoint", "action"]
+
+
+def test_exit_waits_until_a_new_thread_runs(path, threads, monkeypatch):
+    monkeypatch.setattr(checkpoints, "_is_exiting", False)
+    InventoryStore(path).close()
+    (started,) = checkpoints._starting
+    monkeypatch.setattr(started, "wait", lambda timeout: threads.pop()())
+    checkpoints._end_checkpoints()
+    assert started.is_set()
+    assert not checkpoints._starting
 
 
 def test_store_dropped_during_a_checkpoint_can_be_opened(path, threads, monkeypatch):
