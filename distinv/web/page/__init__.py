@@ -7,6 +7,7 @@ one request. Then read `locations`, a small module of views. Each such module ha
 
 - `overview` and `items` for the stock, `history` for the ledger, and `orders` for reservations.
 - `scanning` for bookings, with `draft`, `header` and `reporting`. `undo` takes a booking back.
+- `item_form` and `part_fields` for editing an item, and `barcodes` for an unknown code.
 - `stocktakes` and `counting` for stocktakes.
 - `uploads` and the `upload_*` modules for importing a file.
 

@@ -13,6 +13,7 @@ from distinv.errors import DistinvError, Unavailable
 from distinv.model import Item, LedgerEntry
 from distinv.web.page import header
 from distinv.web.page.chart import curve_of
+from distinv.web.page.kits import in_parts, kits_with
 from distinv.web.page.language import FormError
 from distinv.web.page.movements import EntryWithUnit, ItemPageRow, movements_of, newest_rows
 from distinv.web.page.overview import stock_of
@@ -48,7 +49,18 @@ async def _show(visit: Visit) -> Response:
     stocks = {name: stock_of(copy, item, name) for name in visit.all_locations() if name in kept_at}
     quantities = [(each.version, each.available) for each in levels]
     reorder_point = copy.reorder_points.get(item.sku)
-    visit.stop_if_unchanged(item.version, quantities, stocks, available, shortage, reorder_point)
+    part_stocks = [stock_of(copy, visit.item(sku), visit.location) for sku in item.components]
+    kit_stocks = [stock_of(copy, kit, visit.location) for kit in kits_with(copy, item.sku)]
+    visit.stop_if_unchanged(
+        item.version,
+        quantities,
+        stocks,
+        available,
+        shortage,
+        reorder_point,
+        part_stocks,
+        kit_stocks,
+    )
     if visit.location:
         levels = [copy.level(item.sku, visit.location)]
     history = await _history(visit, item.sku)
@@ -58,6 +70,8 @@ async def _show(visit: Visit) -> Response:
         item=item,
         stocks=stocks,
         here=here,
+        part_stocks=part_stocks,
+        kit_stocks=kit_stocks,
         has_many_levels=len(stocks) > _LEVELS_ABOVE_FORMS,
         available=available,
         shortage=shortage,
@@ -103,7 +117,8 @@ async def _move(visit: Visit, sku: str, quantity: int, location: str) -> Respons
         quantity = -quantity
     command = visit.client.adjust if adjusts else visit.client.receive
     send = partial(command, {sku: quantity}, location=location, note=form.get("note"))
-    booked = await header.book(visit, send, form.get("key") or new_key(), [sku], [location])
+    moved = in_parts(visit.stock.copy, {sku: quantity})
+    booked = await header.book(visit, send, form.get("key") or new_key(), moved, [location])
     return await booked.show(visit, "/ui/article", sku=sku)
 
 

@@ -160,12 +160,14 @@ async def table(visit: Visit) -> FilteredRows:
     """Return the list for a download.
 
     No column named like a level's quantity holds a sum over locations, because uploading the file
-    again would put that sum at one location.
+    again would put that sum at one location. Kits are left out, because a column's sum would count
+    their parts twice.
     """
     _ = visit.language
     copy = visit.stock.copy
     chosen = _filter(visit)
-    _total, items = chosen.find(copy, 0, len(copy.items))
+    _total, matches = chosen.find(copy, 0, len(copy.items))
+    items = [item for item in matches if not item.components]
     is_oversold = bool(copy.short_levels)
     oversold_headings = [_("Sold, but not in the books")] if is_oversold else []
 
@@ -218,14 +220,16 @@ def _filter(visit: Visit) -> Filter:
 def stock_of(copy: StockCopy, item: Item, location: str) -> OverviewRow:
     """Return the stock of an item at a location, or at all locations if `location` is ""."""
     levels = [copy.level(item.sku, location)] if location else copy.levels(item.sku)
-    sellable = [level for level in levels if copy.is_sellable(level.location)]
+    available = sum(level.available for level in levels if copy.is_sellable(level.location))
+    if item.components:
+        available = copy.available(item.sku, [location] if location else None)
     return OverviewRow(
         item,
         sum(level.on_hand for level in levels),
         sum(level.reserved + level.committed for level in levels),
         sum(level.waiting for level in levels),
         sum(level.shortfall for level in levels),
-        sum(level.available for level in sellable),
+        available,
         copy.available(item.sku),
         copy.reorder_points.get(item.sku),
         sum(level.on_hand for level in levels if not copy.is_sellable(level.location)),

@@ -166,11 +166,12 @@ def test_item_is_created_with_a_scanner_during_a_stocktake(shop, page):
     page.get_by_label("Barcodes").focus()
     scan_with_tab_key(page, "BOX-1", "BOX-2")
     page.get_by_role("button", name="Save").click()
+    page.get_by_role("button", name="One unit").click()
     page.wait_for_url("**/stocktake?*")
     expect(page.locator("input:focus")).to_be_visible()
     page.keyboard.press("Enter")
     expect(page.locator("#last")).to_contain_text("1 Vase")
-    assert shop.client.get_item("VASE").barcodes == ("5012345678900", "BOX-1", "BOX-2")
+    assert shop.client.get_item("VASE").barcodes == ("BOX-1", "BOX-2", "5012345678900")
 
 
 @pytest.mark.parametrize("first", [0, 1])
@@ -321,6 +322,7 @@ def test_stray_scans_are_questioned_and_unknown_codes_assigned(shop, screen):
     screen.get_by_label("Yes, the quantity is 22423").click()
     screen.get_by_role("link", name="Assign to an item").click()
     screen.get_by_role("listitem").filter(has_text="CUP").get_by_role("button").click()
+    screen.get_by_role("button", name="One unit").click()
     expect(quantity(screen, "Cup")).to_have_value("2")
     before = shop.client.available("MUG")
     screen.get_by_role("button", name="Book the delivery").click()

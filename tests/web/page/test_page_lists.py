@@ -119,7 +119,7 @@ async def test_servers_take_one_line_until_one_fails(shop):
 async def test_new_item_is_created_once_and_never_replaces_another(shop):
     path = f"{NEW}?barcode=77&back={quote(COUNT)}"
     form = fields(await shop.text(path)) | {"sku": " OIL ", "name": "Oil", "unit": "l"}
-    form |= {"scale": "2", "reorder_point": "1,5"}
+    form |= {"scale": "2", "reorder_point": "1,5", "barcodes": "77"}
     for _ in range(2):
         assert (await shop.post(path, **form)).headers["location"] == f"{COUNT}&code=OIL"
     item = await shop.client.get_item("OIL")

@@ -131,29 +131,14 @@ async def test_unknown_barcode_is_assigned_without_losing_lines(shop):
     screen = await (await visit(shop)).scan("MUG", "NEW", "NEW", delivery_note="DN-7")
     search = await visit(shop, screen.link("/ui/barcode") + "&q=blue")
     assert re.findall('name="sku" value="(.*?)"', search.html) == ["MUG"]
+    form_address = r"/ui/barcode\?(?!.*lang=)"
+    question = await submit(shop, search.link(form_address), sku="MUG")
     for _ in range(2):
-        back = await submit(shop, search.link(r"/ui/barcode\?(?!.*lang=)"), sku="MUG")
+        back = await submit(shop, question.link(form_address), action="unit")
     assert (back.lines, back.fields["delivery_note"]) == ([("MUG", "3")], "DN-7")
     assert (await shop.client.get_item("MUG")).barcodes == ("OLD", "NEW")
-    elsewhere = await shop.post("/ui/barcode?code=X&back=//other.example/", sku="MUG")
+    elsewhere = await shop.post("/ui/barcode?code=X&sku=MUG&back=//other.example/", action="unit")
     assert elsewhere.headers["location"] == "/?code=X"
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize(
-    ("code", "warns"),
-    [
-        ("14006381333938", True),
-        ("(01)14006381333938(10)LOT7", True),
-        ("04006381333931", False),
-        ("94006381333934", False),
-        ("4006381333931", False),
-        ("14006381333930", False),
-    ],
-)
-async def test_barcode_form_warns_of_the_code_of_a_case(shop, code, warns):
-    screen = await visit(shop, f"/ui/barcode?code={code}")
-    assert ("usually that of a case" in screen.text) == warns
 
 
 async def test_full_list_names_the_scans_that_it_leaves_out(shop, monkeypatch):

@@ -6,10 +6,29 @@ byId("item")?.addEventListener("keydown", (event) => {
   if (event.key === "Enter" && event.target === sku) {
     event.preventDefault();
     name.focus();
+  } else if (event.key === "Enter" && event.target.matches(".part input")) {
+    event.preventDefault();
+    const fields = [...byId("part-rows").querySelectorAll("input")];
+    fields[fields.indexOf(event.target) + 1]?.focus();
   } else if (event.key === "Tab" && !event.shiftKey && event.target === barcodes && /.$/.test(barcodes.value)) {
     event.preventDefault();
     barcodes.value += "\n";
   }
+});
+
+// Keeps an empty row at the end of the parts. A row's name and unit belong to its former code.
+byId("part-rows")?.addEventListener("input", ({ currentTarget: rows, target }) => {
+  if (target.name.startsWith("part.")) {
+    for (const hint of target.closest(".part").querySelectorAll(".of-code")) hint.remove();
+  }
+  const number = rows.children.length;
+  if (!rows.lastElementChild.contains(target) || number >= Number(rows.dataset.most)) return;
+  const row = rows.lastElementChild.cloneNode(true);
+  for (const field of row.querySelectorAll("input")) {
+    field.name = field.name.replace(/\d+$/, number);
+    field.value = "";
+  }
+  rows.append(row);
 });
 
 // The next scan then starts a line of its own, and does not run into the first barcode.
