@@ -64,8 +64,9 @@ class UnlistedItems:
         return {sku for sku in skus if (sales[0].time_us, sales[0].seq) < self._first_entries[sku]}
 
     def _is_unlisted(self, sku: str) -> bool:
-        """Return whether a code is neither an item, nor a barcode that several items share."""
-        return self._names.is_new(sku) and not self._names.barcodes.get(sku)
+        """Return whether a code is neither an item, nor a barcode or name that several share."""
+        names = self._names
+        return names.is_new(sku) and not names.barcodes.get(sku) and sku not in names.by_name
 
     def _recorded(self, reference: str, rows: Sequence[ImportRow]) -> set[str]:
         """Return the SKUs in an order's entries of 0 units, unless its number has been reused."""
@@ -151,6 +152,12 @@ class UnlistedItems:
             "these SKUs are not items, so their orders are rejected as a whole: {skus}",
             skus=_listed(self._rejected),
         )
+        if not self._rejected.isdisjoint(self._names.file_names.products):
+            text = Message(
+                "{cause}. Leave out only lines that are no goods, and not a product that was "
+                "renamed",
+                cause=text,
+            )
         label = Message("leave out just the lines of these items")
         return [Question("unlisted_items", "", text, (answer(label, unlisted_items=skus),))]
 

@@ -152,12 +152,14 @@ def _has_lost_variants(products: Mapping[str, _Product]) -> bool:
 def _parent_lines(lines: Iterable[TestedLine], id_label: str, options_label: str) -> Iterator[int]:
     """Yield the numbers of the lines that only sum up the variations of a listing.
 
-    Importing such a line as well as its variations would count their stock twice.
+    Importing such a line as well as its variations would count their stock twice. If only that
+    line has a SKU, it keeps the stock, and the variations are yielded instead.
     """
     listings: dict[str, dict[int, set[str]]] = {}
+    without_sku = set()
     for line in lines:
         if not line.sku:
-            continue
+            without_sku.add(line.number)
         listing_id = line.cells.get(id_label, "")
         options = line.cells.get(options_label, "")
         if listing_id.isalnum():
@@ -167,7 +169,12 @@ def _parent_lines(lines: Iterable[TestedLine], id_label: str, options_label: str
             yield line.number  # A spreadsheet has rounded the id, so only the options can tell.
     for options_by_line in listings.values():
         parent = _parent_among(options_by_line)
-        if parent is not None:
+        variations = options_by_line.keys() - {parent}
+        if parent is None:
+            continue
+        if parent not in without_sku and variations <= without_sku:
+            yield from variations
+        else:
             yield parent
 
 

@@ -13,15 +13,16 @@ from distinv._util.messages import Message
 from distinv.errors import AnswerNeeded
 from distinv.files.doubts import new_columns, with_new_columns
 from distinv.files.export.exporting import is_shortfall_column
-from distinv.files.questions import answer, asking
+from distinv.files.questions import asking
 from distinv.files.reading.columns import Columns, positions_of
-from distinv.files.reading.corrections import EMPTY, SIGNED
+from distinv.files.reading.corrections import SIGNED
 from distinv.files.reading.row_reader import Row, RowReader
 from distinv.files.reading.table import READERS_MAX
 from distinv.files.rechecking.headings import DESCRIPTIVE_ROLES, add_column, do_without, may_add
 from distinv.files.rechecking.ignored_columns import doubting_reader, undecided, weigh
 from distinv.files.suggesting.headings import GROUPS, direction_of, matches
 from distinv.files.suggesting.roles_by_values import column_with_skus
+from distinv.files.suggesting.row_checks import NOTHING_SOLD
 from distinv.files.suggesting.statuses import MEANINGS, meaning_of
 from distinv.files.suggesting.topics import topic_of
 from distinv.files.suggesting.watched_table import WatchedTable
@@ -192,21 +193,14 @@ class CheckedTable(WatchedTable):
         return with_new_columns(super().used_layout(in_units), absent)
 
     def _check_usable_rows(self) -> None:
-        """Stop a broken export, but not a day of orders with only fees or custom items.
-
-        Custom items look just like lost SKUs, so a person must say once that such days occur.
-        """
+        """Stop a broken export, but not a day of orders with only fees."""
         try:
             self._usable_rows.check(self._columns_of_file)
         except AnswerNeeded as error:
-            question = error.questions[0]
-            if self.kind != "orders" or question.subject != "sku":
+            lacks_skus = self.kind == "orders" and error.questions[0].subject == "sku"
+            if not lacks_skus or not self._has_no_goods():
                 raise
-            no_sku = f"{self.heading_for('sku')}: {EMPTY}"
-            if self.layout.statuses.get(no_sku) != "skip" and not self._has_no_goods():
-                accept = answer(Message("accept days without any SKU"), statuses={no_sku: "skip"})
-                raise asking(evolve(question, answers=(*question.answers, accept))) from None
-            self.notes.append(Message("no line has a SKU, so nothing was sold; check the export"))
+            self.notes.append(NOTHING_SOLD)
 
     def _has_no_goods(self) -> bool:
         """Return whether each line is a charge such as `Tip`, or is void, and so needs no SKU."""

@@ -10,6 +10,7 @@ from typing import Any
 from distinv._util.messages import Message, join_messages, term
 from distinv.files.questions import asking
 from distinv.files.reading.columns import Columns, ignore
+from distinv.files.reading.missing_skus import BY_NAME, LEAVE_OUT
 from distinv.files.reading.row_reader import Row
 from distinv.files.reading.table import Table
 from distinv.files.role_names import role_name
@@ -19,6 +20,7 @@ from distinv.files.suggesting.titles import book_at
 from distinv.files.suggesting.topics import topic_of
 from distinv.model import MAIN, Question
 
+NOTHING_SOLD = Message("no line has a SKU, so nothing was sold; check the export")
 _SAMPLED_ROWS = 50
 _DEFAULT_SHEET = re.compile(r"(Sheet|[^\W\d]+ *1)?")
 """Matches the name that a spreadsheet program gives its first sheet, such as `Tabelle1`."""
@@ -39,6 +41,8 @@ class UsableRowCheck:
         self._is_satisfied = False
         self._first_lines: dict[str, int] = {}
         """The first line for each lacking role, and for each reason to skip a row."""
+        self._has_names = False
+        """Whether a row without a SKU has a name that could take its place."""
 
     @property
     def has_rows(self) -> bool:
@@ -53,6 +57,8 @@ class UsableRowCheck:
         if row.problem or not all(reasons):  # An invalid row is reported anyway.
             self._is_satisfied = True
             return
+        if "sku" in reasons and "row_name" in row.values:
+            self._has_names = True
         for reason in reasons:
             if reason != "total":  # A SKU such as "Total" is judged against the existing items.
                 self._first_lines.setdefault(reason, row.line)
@@ -61,8 +67,15 @@ class UsableRowCheck:
         """Raise AnswerNeeded if no row was usable. The answers come from `columns_of_file()`."""
         if self._is_satisfied or not self._first_lines:
             return
-        wanted = self._table.wanted
+        table = self._table
+        wanted = table.wanted
         lacking_role = wanted.amount if wanted.amount in self._first_lines else "sku"
+        if "sku" in self._first_lines:
+            if table.kind == "orders" and table.options.missing_skus == "skip":
+                table.notes.append(NOTHING_SOLD)
+                return
+            if self._has_names and table.options.missing_skus != "name":
+                raise asking(self._ask_about_empty_column("sku", columns_of_file))
         skip_reasons = [reason for reason in self._first_lines if reason not in wanted.needed]
         if not skip_reasons:
             raise asking(self._ask_about_empty_column(lacking_role, columns_of_file))
@@ -112,10 +125,16 @@ class UsableRowCheck:
             "exported it",
             lack=lack,
         )
-        if isinstance(table.options.columns, Sequence):  # There are no headings to offer.
-            return Question("missing_column", role, text)
-        answers = choices(role, columns_of_file(), sample_rows(table))
-        return Question("missing_column", role, text, tuple(answers))
+        has_names = role == "sku" and self._has_names and table.options.missing_skus != "name"
+        answers = [BY_NAME] if has_names else []
+        has_headings = not isinstance(table.options.columns, Sequence)
+        # A known export has no other column by which both its lists and its orders name an item.
+        if has_headings and not (has_names and table.layout.grouped):
+            answers += choices(role, columns_of_file(), sample_rows(table))
+        if role == "sku" and table.kind == "orders" and not table.options.missing_skus:
+            answers.append(LEAVE_OUT)
+        kind = "missing_skus" if has_names else "missing_column"
+        return Question(kind, role, text, tuple(answers))
 
 
 def _translatable(reason: str) -> Message:

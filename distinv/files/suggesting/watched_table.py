@@ -2,18 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import lru_cache
 from typing import Any
 
 from attrs import Factory, define, field
 
 from distinv._util.messages import Message
 from distinv.files.questions import answer
+from distinv.files.reading.missing_skus import RowName
 from distinv.files.reading.row_reader import Row, RowReader
-from distinv.files.reading.table import Table
+from distinv.files.reading.table import READERS_MAX, Table
 from distinv.files.role_names import role_name
+from distinv.files.suggesting.columns import system_of
 from distinv.files.suggesting.evidence import Evidence
 from distinv.files.suggesting.row_checks import DefaultLocationCheck, UsableRowCheck
+from distinv.files.suggesting.row_names import ANY_ORDERS, RowNames
 from distinv.files.suggesting.subheadings import Subheadings
 from distinv.layout import IGNORE
 from distinv.model import Question
@@ -27,6 +31,7 @@ class WatchedTable(Table):
     _subheadings: Subheadings = field(init=False)
     _usable_rows: UsableRowCheck = field(init=False)
     _default_location: DefaultLocationCheck = field(init=False)
+    _row_names: Callable[[RowReader], RowNames | None] = field(init=False)
 
     def rows(self) -> Iterator[Row]:
         """Yield the rows. The checks start afresh, because a file is read several times."""
@@ -35,7 +40,22 @@ class WatchedTable(Table):
         self._subheadings = Subheadings(self)
         self._usable_rows = UsableRowCheck(self, self._lack_of)
         self._default_location = DefaultLocationCheck(self)
+        self._row_names = lru_cache(READERS_MAX)(self._row_names_for)
         return super().rows()
+
+    def _row_names_for(self, reader: RowReader) -> RowNames | None:
+        """Return the reader of names, unless the role `name` has them."""
+        system = system_of(reader.headings)
+        if system is not None and system.naming is not None:
+            return RowNames(system.naming, reader.headings)
+        return RowNames(ANY_ORDERS, reader.headings) if self.kind == "orders" else None
+
+    def _name_of(
+        self, reader: RowReader, cells: Sequence[Any], values: Mapping[str, Any]
+    ) -> RowName | None:
+        if row_names := self._row_names(reader):
+            return row_names.read(cells)
+        return super()._name_of(reader, cells, values)
 
     def _in_context(self, row: Row, cells: Sequence[Any]) -> Row:
         return self._subheadings.read(row, cells)

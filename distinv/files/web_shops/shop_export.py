@@ -18,6 +18,7 @@ from distinv._util.messages import Message
 from distinv.errors import InvalidRequest
 from distinv.files.parsing.cells import SEPARATORS
 from distinv.files.reading.cell_formats import clean
+from distinv.files.suggesting.row_names import RowNames
 from distinv.files.suggesting.systems import System, systems
 from distinv.files.words import heading_of
 
@@ -44,7 +45,11 @@ class Listing:
     row: int
     """The row's number, in which the headings are row 1."""
     sku: str
+    """The SKU in the web shop, or ""."""
     name: str
+    """The full name, with the variant."""
+    is_identified: bool
+    """Whether the web shop would find the product from this row."""
     location: str
     is_tracked: bool
     """Whether the web shop counts this stock. Writing a figure would switch that on."""
@@ -64,11 +69,14 @@ class ShopExport:
         self.web_shop = system.web_shop
         self._untracked = system.untracked
         self._columns = _find_columns(system, self._headings)
+        assert system.naming is not None
+        self._names = RowNames(system.naming, self._headings)
         self.listings = [self._listing(number, cells) for number, cells in rows]
 
     def locations(self) -> list[str]:
         """Return the locations of the rows that can be sent. WooCommerce's only one is ""."""
-        return sorted({each.location for each in self.listings if each.sku and each.figures})
+        products = [each for each in self.listings if each.sku or each.name]
+        return sorted({each.location for each in products if each.figures})
 
     def file_with(self, on_hand: Mapping[int, int]) -> bytes:
         """Return a file with only these rows, given by number, and their new figures."""
@@ -77,6 +85,8 @@ class ShopExport:
         kept: Sequence[int] = range(len(self._headings))
         if self.web_shop == "WooCommerce":
             kept = sku_column, figure_column  # Other columns would revert prices, for example.
+            if any(not listing.sku for listing in self.listings if listing.row in on_hand):
+                kept = self._columns["id"], *kept
         text = io.StringIO()
         writer = csv.writer(text)
         writer.writerow([self._headings[column] for column in kept])
@@ -96,10 +106,14 @@ class ShopExport:
         row = {role: clean(cells[column]) for role, column in self._columns.items()}
         texts = [row[role] for role in Figures._fields if role in row]
         is_readable = all(map(_WHOLE_NUMBER.fullmatch, texts))
+        name = self._names.read(cells)
+        # WooCommerce finds a product without a SKU only by its id.
+        is_identified = row["sku"] or self.web_shop != "WooCommerce" or row.get("id")
         return Listing(
             row=number,
             sku=row["sku"],
-            name=row.get("name", ""),
+            name=name.text if name else "",
+            is_identified=bool(is_identified),
             location=row.get("location", ""),
             is_tracked=any(texts) and row["offered"].lower() != self._untracked,
             figures=Figures(*map(int, texts)) if is_readable else None,
@@ -156,7 +170,7 @@ def _find_columns(system: System, headings: Sequence[str]) -> dict[str, int]:
         raise _unsuitable(Message("the headings have spaces around them"))
     normalized = [heading_of(heading) for heading in headings]
     columns = {}
-    for role in "sku", "name", "location", "type", "on_hand":
+    for role in "sku", "location", "type", "on_hand":
         found = [name for name in system.columns.get(role, ()) if name in normalized]
         if found:
             columns[role] = normalized.index(found[0])
@@ -164,6 +178,8 @@ def _find_columns(system: System, headings: Sequence[str]) -> dict[str, int]:
         if "on_hand" not in columns:
             raise _missing("Stock")
         columns["offered"] = columns["on_hand"]
+        if "id" in normalized:
+            columns["id"] = normalized.index("id")
         return columns
     lowered = [heading.lower() for heading in headings]
     for role, candidates in system.states.items():

@@ -91,8 +91,9 @@ async def _compare(visit: Visit, export: ShopExport) -> Comparison:
     await visit.stock.catch_up()  # The owner has just booked the orders.
     location = _chosen_location(visit, export)
     has_all_orders = visit.form.get("has_all_orders") == "yes"
+    items = list(visit.stock.copy.items.values())
     comparison = await anyio.to_thread.run_sync(
-        partial(Comparison, export, location, has_all_orders=has_all_orders)
+        partial(Comparison, export, items, location, has_all_orders=has_all_orders)
     )
     # This runs on the event loop, because a thread could see a move at both of its locations.
     for listing in export.listings:

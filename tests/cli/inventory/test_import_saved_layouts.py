@@ -302,8 +302,8 @@ def test_remembered_job_keeps_accepting_days_without_a_sku(run):
     job = "orders --remember acme"
     run("Order,Teil,Qty\n1,MUG,1\n", f"{job} --map Teil=sku")
     custom = "Order,Teil,Qty\n{},,1\n"
-    assert "--status 'Teil: (empty)=skip'" in run(custom.format(2), job).err
-    assert run(custom.format(2), f"{job} --status 'Teil: (empty)=skip'").status == 0
+    assert "--missing-skus skip" in run(custom.format(2), job).err
+    assert run(custom.format(2), f"{job} --missing-skus skip").status == 0
     assert run(custom.format(3), job).status == 0
 
 

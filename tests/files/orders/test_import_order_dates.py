@@ -26,7 +26,7 @@ def ago(shop: OrderImportStore, days: int) -> str:
 @pytest.mark.parametrize(
     "rows",
     [
-        "1,,1,paid,{day} 1,A,2,paid,",
+        "1,,0,paid,{day} 1,A,2,paid,",
         "1,B,1,cancelled,{day} 1,A,2,paid,",
         "1,A,2,paid, 1,Shipping,1,paid,{day}",
     ],

@@ -159,9 +159,9 @@ async def test_rows_that_are_left_out_are_counted_by_reason(shop, tab):
     assert await send(tab, WOOCOMMERCE + "".join(rows), ticked=True) == ""
     left_out = section(tab, "left-out")
     assert "No item has this SKU. 23 NEW-0" in left_out
-    assert "NEW-19 and 3 more Several products share this SKU. 3 CUP , CUP , TWIN" in left_out
+    assert "NEW-19 and 3 more Several products share this SKU or name. 3 CUP , CUP , TWIN" in left_out
     assert left_out.endswith(
-        "no SKU. 1 <b>Hat</b> A figure in the export is not a whole number. 1 JUG"
+        "no SKU, and no item was imported by its name. 1 <b>Hat</b> A figure in the export is not a whole number. 1 JUG"
     )
 
 

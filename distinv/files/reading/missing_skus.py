@@ -1,0 +1,50 @@
+"""The SKU that a row without one gets from its name, and the question about such rows."""
+
+from __future__ import annotations
+
+from hashlib import sha256
+from typing import NamedTuple
+from unicodedata import normalize
+
+from distinv._util.messages import Message
+from distinv.files.questions import answer
+from distinv.inventory.protocol.rules import LIMITS
+from distinv.model import Question
+
+BY_NAME = answer(Message("identify the lines without a SKU by their names"), missing_skus="name")
+LEAVE_OUT = answer(Message("leave out every line without a SKU"), missing_skus="skip")
+_HASH_CHARS = 12
+
+
+class RowName(NamedTuple):
+    """The full name of a row's goods, such as `Shirt - S / Red`."""
+
+    text: str
+    product: str = ""
+    """The other system's id of the product. It tells apart two products with the same name."""
+    replaces_sku: bool = False
+    """Whether the row has no SKU of its own, and has got one from this name."""
+
+
+def sku_of_name(name: str) -> str:
+    """Return the SKU that stands for a name. Stored items rely on it, so it must never change.
+
+    A long name ends in a hash, because its variants may differ only in their last characters.
+    """
+    text = " ".join(normalize("NFC", name).split())
+    if len(text) <= LIMITS.sku_chars:
+        return text
+    ending = "~" + sha256(text.encode(errors="replace")).hexdigest()[:_HASH_CHARS]
+    return text[: LIMITS.sku_chars - len(ending)] + ending
+
+
+def ask_about_missing_skus(name: str, *, may_skip: bool) -> Question:
+    """Ask what to do with the lines that have no SKU. `name` is that of one such line, or ""."""
+    text = Message("the SKU is missing; enter it or delete the line")
+    answers = []
+    if name:
+        text = Message("{name!r:.100} has no SKU", name=name)
+        answers.append(BY_NAME)
+    if may_skip:
+        answers.append(LEAVE_OUT)
+    return Question("missing_skus", "sku", text, tuple(answers))
