@@ -25,6 +25,7 @@ ROLE_MEANINGS = {
     "discontinued": "yes if no longer stocked",
     "barcode": "such as an EAN",
     "reorder_point": "stock that counts as low",
+    "components": "a kit's parts as JSON",
     "direction": "words for in and out",
     "status": "whether the line counts",
     "cancelled": "marks cancelled orders",

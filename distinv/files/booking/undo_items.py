@@ -14,7 +14,13 @@ from distinv._util.messages import Message
 from distinv.files.booking.import_history import ImportHistory, is_same
 from distinv.files.booking.importing import BATCH_BYTES
 from distinv.files.checking.item_details import with_barcodes
-from distinv.inventory.protocol.commands import Metadata, Operation, PutItem, SetThresholds
+from distinv.inventory.protocol.commands import (
+    Metadata,
+    Operation,
+    PutItem,
+    SetComponents,
+    SetThresholds,
+)
 from distinv.inventory.protocol.outcomes import ItemRow
 from distinv.model import Remainder
 
@@ -81,7 +87,13 @@ class ItemUndo:
             self._obstacles[sku] = Message("the item has been changed or deleted since")
             return []
         self.planned.add(sku)
-        return self._reverting(old, current.version, point_to_restore, barcodes=barcodes)
+        if old.components == imported.components:
+            return self._reverting(old, current.version, point_to_restore, barcodes=barcodes)
+        # The components come first or last, because a kit can have no decimals or reorder point.
+        guard = PutItem(sku, if_version=current.version, about=self._about)
+        kit = SetComponents(sku, dict(old.components), self._about)
+        others = self._reverting(old, None, point_to_restore, barcodes=barcodes)
+        return [guard, *others, kit] if old.components else [guard, kit, *others]
 
     def _point_to_restore(self, sku: str) -> int | None:
         """Return the reorder point from before the import, or None to keep the current one.
@@ -99,7 +111,7 @@ class ItemUndo:
         return _NO_POINT
 
     def _reverting(
-        self, old: ItemRow, if_version: int, point: int | None, *, barcodes: bool
+        self, old: ItemRow, if_version: int | None, point: int | None, *, barcodes: bool
     ) -> list[Operation]:
         """Build the operations that restore an item, and optionally its point and its barcodes."""
         item = PutItem(

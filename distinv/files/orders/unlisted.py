@@ -51,7 +51,9 @@ class UnlistedItems:
 
     async def load(self, backend: Backend) -> None:
         """Find out since when the chosen SKUs that have become items are in use."""
-        listed = [sku for sku in sorted(self.chosen) if self._names.items.get(sku)]
+        # A kit has no ledger entries, so only the notes show which orders were booked without it.
+        skus = sorted(self.chosen - self._names.kits.keys())
+        listed = [sku for sku in skus if self._names.items.get(sku)]
         stamps = await backend.run_each(_first_entry, listed)
         self._first_entries = dict(zip(listed, stamps, strict=True))
 

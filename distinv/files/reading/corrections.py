@@ -121,6 +121,8 @@ class Corrections:
         """
         modifiers = {role: values.pop(role) for role in MODIFIERS if role in values}
         quantity = values.get(self._amount)
+        if not is_blank(modifiers.get("pack_size")) and whole_of(modifiers["pack_size"]) != 1:
+            values["is_in_packs"] = True
         for role in ("tracked", "untracked"):
             if role in modifiers and not self._is_tracked(role, modifiers[role], quantity, layout):
                 return _NOT_TRACKED

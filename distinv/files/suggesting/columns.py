@@ -19,7 +19,7 @@ from distinv.files.words import HEADING_CHARS, heading_of
 from distinv.layout import SkipRule
 from distinv.model import Question
 
-_OWN_HEADINGS = (*KNOWN, "scale", "attributes", "discontinued")
+_OWN_HEADINGS = (*KNOWN, "scale", "attributes", "discontinued", "components")
 """distinv's own headings, which keep their meaning even if a location has the same name."""
 _DISPENSABLE = ("name", "reorder_point", "date")
 """Roles that an import of quantities leaves out rather than ask which column is meant."""

@@ -297,6 +297,17 @@ def test_similar_file_of_another_supplier_is_not_stopped(run, store, confirmed, 
     assert (run(other, "receive").status, mugs(store)) == (0, 105)
 
 
+def test_remembered_job_keeps_identifying_rows_by_name(run, store):
+    job = "set --remember acme"
+    text = "Token,Item Name,Variation Name,SKU,Current Quantity main\nA,Tea,Green,,{}\n"
+    asked = run(text.format(4), "set")
+    assert asked.status != 0
+    assert "--missing-skus name" in asked.err
+    assert run(text.format(4), f"{job} --missing-skus name --dry-run").status == 0
+    assert run(text.format(6), job).status == 0
+    assert store.level("Tea - Green").on_hand == 6
+
+
 @pytest.mark.slow
 def test_remembered_job_keeps_accepting_days_without_a_sku(run):
     job = "orders --remember acme"

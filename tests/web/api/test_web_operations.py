@@ -98,6 +98,16 @@ async def test_admin_routes_revoke_and_transfer_leadership(call, distinv_cluster
         assert (await call("POST", f"/cluster/{order}", {"server": "nobody"})).status == 404
 
 
+async def test_import_offers_and_saves_the_names_of_rows_without_a_sku(call):
+    body = b"sku,name,on_hand\nMUG,Mug,5\n,Linen apron,4\n"
+    asked = await call("POST", "/imports/set?dry_run=true", body=body)
+    usage = asked.json["questions"][0]["answers"][0]["usage"]
+    assert "missing_skus=name" in usage
+    report = await call("POST", "/imports/set?missing_skus=name", body=body)
+    assert report.json["new_items"] == ["Linen apron"]
+    assert report.json["layout"]["missing_skus"] == "name"
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])
 async def test_exported_workbook_can_be_imported(call):

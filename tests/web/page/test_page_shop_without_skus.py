@@ -44,7 +44,7 @@ async def book(tab, text, kind, *, is_first=False):
     await tab.upload(text, kind)
     assert ("lines without a SKU?" in tab.text) == is_first
     if is_first:
-        await tab.form("book").submit(tab, **tab.choice("by their names"))
+        await tab.form("answer").submit(tab, **tab.choice("by their names"))
     await tab.form("book").submit(tab)
 
 

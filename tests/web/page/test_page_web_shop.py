@@ -55,6 +55,18 @@ async def test_shopify_gets_the_changed_rows_with_their_unshipped_units(shop, ta
     assert re.search(r'download="stock-for-shopify-\d{4}-\d\d-\d\d-\d{4}\.csv"', tab.html)
 
 
+async def test_kit_gets_the_number_that_its_scarcest_part_allows(shop, tab):
+    await stock_up(shop, {"POT": 3, "LID": 9})
+    await shop.client.put_item("SET", components={"POT": 1, "LID": 4})
+    assert figures(await send(tab, WOOCOMMERCE + woo_row("SET", 5))) == {"SET": 2}
+    await shop.client.put_location("north")
+    await shop.client.ship({"LID": 2}, location="north", happened=True)
+    export = WOOCOMMERCE + woo_row("SET", 0)
+    assert figures(await send(tab, export, ticked=True, stock_of="all")) == {"SET": 1}
+    await send(tab, export, ticked=True, stock_of="at main")
+    assert "have a shortfall at another location" in tab.text
+
+
 async def test_older_shopify_export_gets_its_only_on_hand_column(tab):
     headings = "Handle,Option1 Name,SKU,Location,Unavailable,Committed,Available,On hand\r\n"
     file = await send(tab, f"{headings}mug,Title,MUG,Shop,0,1,9,10\r\n")
@@ -159,9 +171,12 @@ async def test_rows_that_are_left_out_are_counted_by_reason(shop, tab):
     assert await send(tab, WOOCOMMERCE + "".join(rows), ticked=True) == ""
     left_out = section(tab, "left-out")
     assert "No item has this SKU. 23 NEW-0" in left_out
-    assert "NEW-19 and 3 more Several products share this SKU or name. 3 CUP , CUP , TWIN" in left_out
+    assert (
+        "NEW-19 and 3 more Several products share this SKU or name. 3 CUP , CUP , TWIN" in left_out
+    )
     assert left_out.endswith(
-        "no SKU, and no item was imported by its name. 1 <b>Hat</b> A figure in the export is not a whole number. 1 JUG"
+        "no SKU, and no item was imported by its name. 1 <b>Hat</b> "
+        "A figure in the export is not a whole number. 1 JUG"
     )
 
 

@@ -1,0 +1,125 @@
+"""Foresee which lines of a list of items the servers would reject because of kits.
+
+The servers still decide. This check lets a preview show the lines, and lets an import stop before
+it has applied a part of the file.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from functools import partial
+
+from distinv._util.messages import Message
+from distinv.api import paging, query_builders
+from distinv.api.backend import Backend
+from distinv.errors import Rejected
+from distinv.files.booking.tally import Tally
+from distinv.files.checking.item_details import ItemDetails
+from distinv.files.checking.names import scan_items
+from distinv.files.reading.import_rows import ImportRow
+from distinv.inventory.protocol.outcomes import ItemRow
+
+
+class ComponentCheck:
+    """Rejects the lines that would define an invalid kit."""
+
+    def __init__(self, rows: Iterable[ImportRow], tally: Tally, details: ItemDetails) -> None:
+        """`rows` are all rows of the list. Create this in a worker thread."""
+        self._tally = tally
+        self._details = details
+        self._listed: set[str] = set()
+        self._rows: list[ImportRow] = []
+        """The rows that define a kit."""
+        self._parts: dict[str, dict[str, int]] = {}
+        """The components that items will have, by SKU."""
+        for row in rows:
+            if tally.is_excluded(row.line):
+                continue
+            self._listed.add(row.sku)
+            if row.kit is not None:
+                self._parts[row.sku] = row.kit.components
+                if row.kit.components:
+                    self._rows.append(row)
+        self._wanted = set(self._parts).union(*self._parts.values())
+        self._existing: dict[str, ItemRow] = {}
+        self._all_parts: set[str] = set()
+
+    async def run(self, backend: Backend) -> None:
+        if not self._rows:
+            return
+        await scan_items(backend, self._note)
+        self._all_parts.update(*self._parts.values())
+        causes = await backend.run_each(self._cause, self._rows)
+        for row, cause in zip(self._rows, causes, strict=True):
+            if cause is not None:
+                self._tally.reject(row.line, Rejected.code, cause)
+
+    def _note(self, items: Iterable[ItemRow]) -> None:
+        for item in items:
+            if item.sku in self._wanted:
+                self._existing[item.sku] = item
+            if item.components:
+                self._parts.setdefault(item.sku, dict(item.components))
+
+    async def _cause(self, backend: Backend, row: ImportRow) -> Message | None:
+        """Return the reason to reject the row of a kit, if it has one."""
+        if cause := next(self._causes_in_catalog(row), None):
+            return cause
+        item = self._existing.get(row.sku)
+        if item is None:
+            return None
+        if not item.components and await _has_stock(backend, row.sku):
+            return Message(
+                "{sku!r} has stock, and cannot become a kit; move that stock to its parts first",
+                sku=row.sku,
+            )
+        old_parts = dict(item.components).keys()
+        if old_parts != self._parts[row.sku].keys() and await _has_moved(backend, item):
+            return Message(
+                "the parts of {sku!r} have moved, so only their quantities can change; give the "
+                "new contents a new SKU",
+                sku=row.sku,
+            )
+        return None
+
+    def _causes_in_catalog(self, row: ImportRow) -> Iterator[Message]:
+        assert row.item is not None
+        scale = row.item.scale
+        if scale is None and row.sku in self._existing:
+            scale = self._existing[row.sku].scale
+        if scale or self._details.has_reorder_point(row.sku):
+            yield Message(
+                "the kit {sku!r} cannot have decimals or a reorder point; remove them", sku=row.sku
+            )
+        if row.sku in self._all_parts:
+            yield _nesting(row.sku)
+        for part in self._parts[row.sku]:
+            if self._parts.get(part):
+                yield _nesting(part)
+            elif part not in self._existing and part not in self._listed:
+                yield Message(
+                    "the part {part!r} is not an item; correct it, or add a line for it", part=part
+                )
+
+
+def _nesting(sku: str) -> Message:
+    return Message("{sku!r} cannot be both a kit and a part; list its parts instead", sku=sku)
+
+
+async def _has_stock(backend: Backend, sku: str) -> bool:
+    listing = partial(query_builders.list_levels, sku)
+    async for level in paging.rows(backend, lambda after, limit: listing(after=after)):
+        if level.sku != sku:  # An item comes first among those that have its SKU as a prefix.
+            break
+        if level.on_hand or level.shortfall:
+            return True
+    return False
+
+
+async def _has_moved(backend: Backend, kit: ItemRow) -> bool:
+    """Return whether a part has moved since the kit was last saved. The servers look further."""
+    for part, _ in kit.components:
+        latest = await backend.query(query_builders.ledger(sku=part, limit=1, newest_first=True))
+        if any(entry.seq > kit.version for entry in latest):
+            return True
+    return False
