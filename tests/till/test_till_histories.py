@@ -28,6 +28,7 @@ from distinv.api.till_references import is_of_till
 from distinv.sync import Checkout
 
 SKUS = ("MUG", "VASE", "NEW")
+KITS = {"PAIR": Counter(MUG=1, VASE=1), "TWIN": Counter(MUG=2), "ONE": Counter(VASE=1)}
 SEEDS = range(*map(int, os.environ.get("DISTINV_TILL_SEEDS", "0:300").split(":")))
 PAUSES = (1, 1, 1, 3, 20, 90, 4 * MINUTE, 20 * MINUTE, 5 * HOUR)
 COMMAND_FAULTS = ("killed", "applied", "applied and killed", "delayed", "delayed and killed")
@@ -42,8 +43,9 @@ class Movement:
 
 
 class History:
-    def __init__(self, shop, seed):
+    def __init__(self, shop, seed, kits=None):
         self.shop = shop
+        self.kits = kits or {}
         self.chance = random.Random(seed)
         self.began = shop.now
         self.movements = []
@@ -59,6 +61,8 @@ class History:
         self.is_flaky = True
         self.numbers = iter(range(1, 10_000))
         shop.stock(MUG=0, VASE=0, BAG=0)
+        for sku, parts in self.kits.items():
+            shop.store.put_item(sku, components=parts)
         for name in ("till-1", "till-2"):
             ahead = self.chance.choice([0, -10 * MINUTE, 3 * HOUR, -400 * DAY])
             shop.open_till(name, ahead=ahead).connection.fault = self.fault
@@ -126,7 +130,15 @@ class History:
         running = [desk for desk in self.shop.desks if desk.name not in self.switched_off]
         return self.chance.choice(running)
 
+    def packed(self, lines):
+        """Return the same goods, some of them as kits."""
+        for sku, parts in self.kits.items():
+            while parts <= lines and self.chance.random() < 0.7:
+                lines = lines - parts + Counter([sku])
+        return lines
+
     def ring_up(self, desk, method, lines, **options):
+        lines = self.packed(lines)
         number = next(self.numbers)
         self.paper[desk.name].append((method, number, lines, self.shop.now, options))
         return getattr(desk, method)(number, lines, **options)
@@ -296,7 +308,7 @@ class History:
         number = str(next(self.numbers))
         if lines := self.some_of(dict.fromkeys(SKUS, 2)):
             with suppress(InsufficientStock, UnknownItem):
-                self.checkout().reserve(number, lines)
+                self.checkout().reserve(number, self.packed(lines))
                 self.orders[number] = lines
 
     def fill_cart(self):
@@ -314,7 +326,7 @@ class History:
         if lines - self.shelf():  # An offline till has sold the goods.
             checkout.cancel(number)
             return
-        checkout.ship(number, lines, occurred_at=self.shop.now)
+        checkout.ship(number, self.packed(lines), occurred_at=self.shop.now)
         self.entered_since_backup.append(self.move(checkout.reference(number), "sold", lines))
 
     # --- the office ---------------------------------------------------------------------------
@@ -501,3 +513,13 @@ def test_tills_and_a_checkout_book_what_happened_on_the_shelf(shop, seed):
 @pytest.mark.parametrize("seed", sweep(SEEDS, default=3))
 def test_backlogs_longer_than_a_window_book_what_happened_on_the_shelf(shop, seed):
     History(shop, seed).run(steps=20, backlogs=1)
+
+
+@pytest.mark.parametrize("seed", sweep(SEEDS, default=4))
+def test_receipts_with_kits_book_what_happened_on_the_shelf(shop, seed):
+    History(shop, seed, KITS).run()
+
+
+@pytest.mark.parametrize("seed", sweep(SEEDS, default=1))
+def test_backlogs_with_kits_book_what_happened_on_the_shelf(shop, seed):
+    History(shop, seed, KITS).run(steps=20, backlogs=1)
