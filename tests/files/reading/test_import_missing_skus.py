@@ -134,8 +134,19 @@ def test_unknown_name_in_an_order_is_asked_about_and_can_be_saved_as_no_goods(sh
     assert "renamed" in report.errors[-1].message
     assert shop.stock == {"Mug": 5}
     layout = shop.book(orders, "orders", **report.questions[0].answers[0].options).layout
-    assert shop.load(orders + orders[len(ORDERS) :].replace("#1", "#2"), "orders", layout=layout)
+    more = orders.removeprefix(ORDERS).replace("#1", "#2")
+    assert shop.load(orders + more, "orders", layout=layout).errors == ()
     assert shop.stock == {"Mug": 3}
+
+
+@pytest.mark.parametrize("quantity", ["", "#N/A"])
+@pytest.mark.parametrize("options", [{}, BY_NAME])
+def test_named_order_line_without_a_quantity_is_rejected(shop, quantity, options):
+    shop.book(STOCK + MUG.format("", 5) + "cup,Cup,,,,CUP,main,5\n")
+    report = shop.load(
+        ORDERS + f"#1,paid,,{quantity},Mug,\n#2,paid,,1,Cup,CUP\n", "orders", **options
+    )
+    assert [error.line for error in report.errors] == [2]
 
 
 def test_renamed_item_is_found_by_both_names(shop):
@@ -186,4 +197,5 @@ def test_own_file_offers_names_but_rejects_a_row_without_one(shop):
     assert options_of(report.questions[0]) == [BY_NAME]
     report = shop.load(text, on_error="skip", **BY_NAME)
     assert [error.line for error in report.errors] == [4]
+    assert "neither a SKU nor a name" in report.errors[0].message
     assert shop.stock == {"A": 1, "Pear": 2}
