@@ -196,7 +196,7 @@ class Shop:
     # --- the marketplace, whose file lists all orders so far ------------------------------------
 
     async def sell_on_market(self):
-        sale = Sale(str(self.next_number()), goods_in(self.basket()))
+        sale = Sale(str(self.next_number()), self.basket())
         self.shelf.take(sale.lines)
         self.market_sales.append(sale)
         self.add_market_rows(sale.reference, sale.lines, sale_reference="")
