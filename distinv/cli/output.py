@@ -183,6 +183,8 @@ def _cell(value: object) -> str:
         return "yes" if value else "no"
     if isinstance(value, tuple):
         return ", ".join(map(_cell, value))
+    if isinstance(value, dict):
+        return ", ".join(f"{_cell(name)}={_cell(units)}" for name, units in value.items())
     if isinstance(value, datetime):
         return format_time(value)
     return sanitize(value)

@@ -6,7 +6,7 @@ append-only.
 
 from __future__ import annotations
 
-from typing import TypeAlias
+from typing import ClassVar, TypeAlias
 from zlib import crc32
 
 import msgspec
@@ -36,12 +36,29 @@ class SessionCommand(msgspec.Struct, frozen=True, array_like=True, tag=2):
     command: bytes
     """The encoded command, or empty if it was cancelled. A cancelled command has no effect."""
 
+    has_credential: ClassVar[bool] = False
+    knows_kits: ClassVar[bool] = True
+
 
 class CredentialCommand(SessionCommand, frozen=True, tag=9):
     """A command from the holder of a credential, whose name is that of the session.
 
     Sessions outlive upgrades, so the mark is on the command, and not on the opening of its session.
     """
+
+    has_credential: ClassVar[bool] = True
+
+
+class OlderClientCommand(SessionCommand, frozen=True, tag=10):
+    """A command from a client before protocol 10, which is rejected if a line names a kit."""
+
+    knows_kits: ClassVar[bool] = False
+
+
+class OlderCredentialCommand(OlderClientCommand, frozen=True, tag=11):
+    """An `OlderClientCommand` from the holder of a credential."""
+
+    has_credential: ClassVar[bool] = True
 
 
 class CloseSession(msgspec.Struct, frozen=True, array_like=True, tag=3):
@@ -126,6 +143,8 @@ LogCommand: TypeAlias = (
     OpenCommand
     | SessionCommand
     | CredentialCommand
+    | OlderClientCommand
+    | OlderCredentialCommand
     | CloseSession
     | ClusterSettings
     | Revocation

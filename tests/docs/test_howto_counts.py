@@ -173,11 +173,12 @@ def test_recall_finds_every_buyer_and_open_order_of_a_counted_lot(office, sign_i
 def test_kit_comes_back_after_a_count(office, sign_in):
     till = sign_in("till", "main")
     office.receive({"POT": 2, "CUP": 8})
-    lines = guide("components")({"TEA-SET": 1})
+    office.put_item("TEA-SET", components={"POT": 1, "CUP": 4})
+    lines = {"TEA-SET": 1}
     sale = till.purchase(lines)
     count(office, {"POT": 1, "CUP": 4})
     till.reverse(sale.seq, lines)
-    assert guide("kits_available")(till, "TEA-SET") == 2
+    assert till.available("TEA-SET") == 2
 
 
 @pytest.mark.slow

@@ -99,6 +99,7 @@ def operation_cases(shop: PreparedStore) -> dict[str, BaseOperation]:
         "rename item": c.PutItem("MUG", name="Mug"),
         "change unit": c.PutItem("MUG-UNUSED", unit="kg"),
         "set barcodes": c.PutItemWithBarcodes("MUG", *[None] * 6, barcodes=("new-code",)),
+        "define kit": c.SetComponents("MUG-UNUSED", {"MUG": 6}),
         "delete item": c.DeleteItem("MUG-UNUSED"),
         "set reorder point": c.SetThresholds("MUG", 500),
         "create location": c.PutLocation("new"),

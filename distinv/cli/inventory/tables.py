@@ -44,6 +44,7 @@ _OPTIONAL_COLUMNS = frozenset(
         "shortfall",
         "superseded",
         "barcodes",
+        "components",
         "occurred_at",
         "uncertain",
         "left_between",

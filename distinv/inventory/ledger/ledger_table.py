@@ -211,6 +211,11 @@ class LedgerTable:
         changes = chain(self._former_units.get(sku, ()), self._written_units(sku))
         return any(key != own and seq >= since for key, seq in changes)
 
+    def retirements(self, sku: str) -> list[int]:
+        """Return the seqs that changed an item's unit or scale, or deleted it, newest first."""
+        changes = chain(self._former_units.get(sku, ()), self._written_units(sku))
+        return sorted({seq for _, seq in changes}, reverse=True)
+
     def _written_units(self, sku: str) -> Iterator[tuple[bytes, int]]:
         """Iterate over the written (key, seq) pairs of an item's former units."""
         return self._database.ledger_references.scan((f"{sku}\0".encode(),), (f"{sku}\1".encode(),))

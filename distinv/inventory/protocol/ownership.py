@@ -38,6 +38,13 @@ def owner_of(sku: str, count: int) -> int:
     return 1 + int.from_bytes(sha256(sku.encode()).digest()[:8]) % count
 
 
+def is_partition(record: ItemRow, sorted_skus: Iterable[str]) -> bool:
+    """Return whether a cluster with this layout record and these items is a partition."""
+    if record.discontinued or not _TITLE.fullmatch(record.name):
+        return False
+    return not is_left_over(record, sorted_skus)
+
+
 def other_owner(sku: str, record: ItemRow) -> int | None:
     """Return the partition that owns `sku`, or None if the cluster with this record may have it.
 

@@ -10,6 +10,7 @@ from distinv.testing.reference.declarations import COMMANDS, Draw, command, quer
 from distinv.testing.reference.rejections import Rejection, check_version, find
 from distinv.testing.reference.rows import Row, matching
 from distinv.testing.reference.state import FormerUnit, State, Unit
+from distinv.wire.versions import Since
 
 _CODES = ("036000291452", "0036000291452", " 036000291452", "4006381333931", "X-1", "07", "7")
 """One UPC-A in three spellings, an EAN-13, and codes in which a leading zero matters."""
@@ -38,7 +39,15 @@ def _draw_item_change(draw: Draw, state: State) -> Row:
         {"barcodes": draw.random.sample(_CODES, draw.one(0, 1, 2))},
         {"barcodes": [draw.one(*_CODES)], "name": "cup"},
     ]
-    return _draw_item(draw, state) | draw.one(*changes)
+    arguments = _draw_item(draw, state) | draw.one(*changes)
+    if state.protocol >= Since.KITS and draw.one(True, False, False, False):
+        arguments["components"] = draw_components(draw, arguments["sku"])
+    return arguments
+
+
+def draw_components(draw: Draw, sku: str) -> dict[str, int]:
+    parts = [draw.sku() for _ in range(draw.one(0, 1, 1, 2, 2))]
+    return {part: draw.one(1, 1, 2, 3) for part in parts if part != sku}
 
 
 @command(_draw_item_change)
@@ -55,9 +64,12 @@ def put_item(state: State, sku: str, if_version: int | None = None, **fields: An
     before = state.items.get(sku, defaults)
     check_version(before, if_version)
     given = {name: fields[name] for name in defaults if fields.get(name) is not None}
-    after = {"sku": sku, **before, **given, "version": state.seq}
+    after = {"sku": sku, "components": {}, **before, **given, "version": state.seq}
     new_unit = Unit(after["unit"], after["scale"])
     if sku in state.items and state.unit(sku) != new_unit:
+        check_no_part(state, sku)
+        if new_unit.scale:
+            state.check_no_kit(sku)
         _retire_unit(state, sku)
         _convert_reorder_point(state, sku, new_unit)
     state.items[sku] = after
@@ -80,6 +92,11 @@ def delete_item(state: State, sku: str, if_version: int | None = None) -> None:
     check_version(state.items.get(sku, {}), if_version)
     state.report("items", find(state.items, sku, "unknown_item"))
     _retire_unit(state, sku)
+    check_no_part(state, sku)
+    retire_kit(state, sku)
+    use = state.kit_uses.get(sku)
+    if use is not None and use.deleted_at is None:
+        state.kit_uses[sku] = use._replace(deleted_at=state.seq)
     state.reorder_points.pop(sku, None)
     state.signals.pop(sku, None)
     del state.items[sku]
@@ -120,6 +137,7 @@ def set_thresholds(state: State, sku: str, reorder_point: int | None) -> None:
         state.reorder_points.pop(sku, None)
         state.signals.pop(sku, None)
     else:
+        state.check_no_kit(sku)
         state.reorder_points[sku] = reorder_point
     state.report("thresholds", state.threshold(sku))
 
@@ -133,13 +151,28 @@ def _has_stock(state: State, **filters: str) -> bool:
     return any(row["on_hand"] or row["waiting"] or row["shortfall"] for row in rows)
 
 
+def check_empty(state: State, sku: str) -> None:
+    if _has_stock(state, sku=sku):
+        raise Rejection("item_not_empty")
+
+
+def check_no_part(state: State, sku: str) -> None:
+    if any(sku in item["components"] for item in state.items.values()):
+        raise Rejection("rejected")
+
+
+def retire_kit(state: State, sku: str) -> None:
+    """Forget the parts of an item that stops being a kit, unless they have moved meanwhile."""
+    if sku in state.kit_uses and not state.has_moved(state.kit_uses[sku]):
+        del state.kit_uses[sku]
+
+
 def _retire_unit(state: State, sku: str) -> None:
     """End the use of an item's unit, which requires that no stock is measured in it.
 
     The unit is remembered, so that old quantities are never read as if they were in a new unit.
     """
-    if _has_stock(state, sku=sku):
-        raise Rejection("item_not_empty")
+    check_empty(state, sku)
     retired = FormerUnit(state.seq, state.unit(sku))
     state.former_units[sku] = (*state.former_units.get(sku, ()), retired)
 

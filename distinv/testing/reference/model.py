@@ -6,7 +6,7 @@ with the model needs them.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from inspect import signature
 from typing import Any, NamedTuple
 
@@ -18,6 +18,7 @@ from distinv.testing.reference import watches
 from distinv.testing.reference.archiving import ARCHIVE
 from distinv.testing.reference.conversion import all_pages, build, plain
 from distinv.testing.reference.declarations import Definition, Operation
+from distinv.testing.reference.kits import SET_COMPONENTS, in_parts
 from distinv.testing.reference.operations import COMMANDS, QUERIES, Draw
 from distinv.testing.reference.quantities import NO_LOCATION, quantities_of, sums
 from distinv.testing.reference.rejections import Rejection
@@ -45,6 +46,7 @@ _INTERNAL = {
     "amend_as_read": AMEND_AS_READ,
     "archive": ARCHIVE,
     "overwrite": OVERWRITE,
+    "set_components": SET_COMPONENTS,
     "set_memo": SET_MEMO,
 }
 
@@ -118,6 +120,7 @@ class ReferenceModel:
         actor: str = "till",
         *,
         has_credential: bool = False,
+        knows_kits: bool = True,
     ) -> Result:
         """Apply the operations atomically. Every command gets a new seq, unless it is a retry."""
         credential = actor if has_credential else None
@@ -126,7 +129,7 @@ class ReferenceModel:
         state = self._begin_command(operations, actor)
         try:
             self._check_key(key)
-            value = _run(state, operations)
+            value = _run(state, operations, knows_kits=knows_kits)
         except Rejection as rejection:
             failed_index = max(0, len(state.effects.operations) - 1)
             error = rejection.error | {"seq": state.seq, "operation": failed_index}
@@ -362,10 +365,19 @@ def _as_count(reason: str | None, note: str | None) -> Row:
     return {"reason": "count", "note": note, "late": None}
 
 
-def _run(state: State, operations: Sequence[Operation]) -> Any:
+def _as_sent(operations: Sequence[Operation]) -> Iterator[Operation]:
+    """Yield the operations of a command. A `put_item` with components consists of two."""
+    for name, arguments in operations:
+        yield name, arguments
+        if name == "put_item" and arguments.get("components") is not None:
+            shared = ("sku", "components", *OPTIONS)
+            yield "set_components", {key: arguments[key] for key in shared if key in arguments}
+
+
+def _run(state: State, operations: Sequence[Operation], *, knows_kits: bool = True) -> Any:
     """Apply the operations and return the last operation's result, or raise Rejection."""
     value = None
-    for name, arguments in operations:
+    for name, arguments in _as_sent(operations):
         about, own = _split(name, arguments)
         about["reason"] = _booked_reason(name, about["reason"])
         state.effects.given_reasons.append(about["reason"])
@@ -373,6 +385,8 @@ def _run(state: State, operations: Sequence[Operation]) -> Any:
             about["reason"] = _definition(name).reason
         about["occurred_at"] = plain(about["occurred_at"])
         state.effects.operations.append(about)
+        if own.get("lines"):
+            own["lines"] = in_parts(state, own["lines"], knows_kits=knows_kits)
         value = _definition(name).run(state, **own)
         pay_off(state)
     return value
@@ -396,7 +410,7 @@ def _normalized(name: str, arguments: Row) -> Row:
     Defaults are filled in, lines are summed by level, and the note and the timing are left out.
     """
     about, own = _split(name, arguments)
-    bound = signature(COMMANDS[name].run).bind(None, **own)
+    bound = signature(_definition(name).run).bind(None, **own)
     bound.apply_defaults()
     payload: Row = bound.arguments | about | {"note": None, "occurred_at": None, "late": None}
     has_happened = payload.pop("happened")

@@ -210,6 +210,7 @@ def _deltas(
         deltas[key] = deltas.get(key, 0) + delta
     state.check_known(deltas)
     for sku, _ in deltas:
+        state.check_no_kit(sku)
         _check_same_unit(state, seq, sku)
     return deltas
 

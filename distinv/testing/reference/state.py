@@ -52,6 +52,14 @@ class FormerUnit(NamedTuple):
     unit: Unit
 
 
+class KitUse(NamedTuple):
+    """The parts for which a SKU stands, or has stood."""
+
+    parts: list[str]
+    since_seq: int
+    deleted_at: int | None = None
+
+
 class Recording(NamedTuple):
     """The circumstances in which a line of a stocktake was recorded."""
 
@@ -183,6 +191,9 @@ class State:
     caps: dict[int, int] = Factory(dict)
     """The `at_most` of each backorder that has one."""
     former_units: dict[str, tuple[FormerUnit, ...]] = Factory(dict)
+    kit_uses: dict[str, KitUse] = Factory(dict)
+    last_moved: dict[str, int] = Factory(dict)
+    """The seq of each item's last ledger entry."""
     reorder_points: dict[str, int] = Factory(dict)
     signals: dict[str, Signals] = Factory(dict)
     history: dict[int, Effects] = Factory(dict)
@@ -272,6 +283,13 @@ class State:
     def unit(self, sku: str) -> Unit:
         return Unit(self.items[sku]["unit"], self.items[sku]["scale"])
 
+    def components(self, sku: str) -> dict[str, int]:
+        """Return the units of each part of a kit, and nothing for any other SKU."""
+        return dict(self.items[sku]["components"]) if sku in self.items else {}
+
+    def has_moved(self, use: KitUse) -> bool:
+        return any(self.last_moved.get(part, 0) >= use.since_seq for part in use.parts)
+
     def has_kept_unit(self, sku: str, seq: int) -> bool:
         """Return whether an item exists, and its quantities since `seq` are all in today's unit."""
         if sku not in self.items:
@@ -328,6 +346,10 @@ class State:
         self.check_known(quantities)
         return quantities
 
+    def check_no_kit(self, sku: str) -> None:
+        if self.components(sku):
+            raise Rejection("rejected")
+
     def check_sellable(self, keys: Iterable[LevelKey]) -> None:
         if not all(self.is_sellable(key) for key in keys):
             raise Rejection("invalid_location")
@@ -365,6 +387,7 @@ class State:
             about.pop(option, None)
         for (sku, location), delta in deltas.items():
             level = self.touch((sku, location), delta, about["kind"])
+            self.last_moved[sku] = self.seq
             entry = {
                 "seq": self.seq,
                 "at": self.time_us,

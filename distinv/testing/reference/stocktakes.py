@@ -320,7 +320,8 @@ def _open_stocktake(state: State, count: int) -> Row:
 
 
 def _check_unit(state: State, count: int, sku: str) -> None:
-    """Reject if an item's unit has changed since its line was recorded."""
+    """Reject if an item's unit has changed since its line was recorded, or it is a kit now."""
+    state.check_no_kit(sku)
     if state.recordings[count, sku].unit != state.unit(sku):
         raise Rejection("stale_version", current=state.items[sku]["version"])
 

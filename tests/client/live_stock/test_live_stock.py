@@ -212,3 +212,16 @@ async def test_live_stock_loads_reorder_points_and_follows_the_stock_at_a_locati
             assert stock.copy.stocked("main") == ["A", "C"]
             await stock.wait((await client.adjust({"A": 1, "B": 1, "C": -5})).seq)
             assert stock.copy.stocked("main") == ["A", "B"]
+
+
+async def test_live_stock_offers_the_kits_that_the_parts_make():
+    async with MemoryCluster(1) as cluster, cluster.client() as client:
+        await client.put_item("CAN")
+        await client.put_item("CASE", components={"CAN": 24})
+        async with LiveStock(client) as stock:
+            await stock.wait((await client.receive({"CAN": 50})).seq)
+            assert stock.available("CASE") == 2
+            assert stock.available("CASE", locations=["main"], keep=3) == 1
+            assert stock.copy.shortage("CASE", "main") is None
+            await stock.wait((await client.put_item("CASE", components={"CAN": 12})).version)
+            assert stock.available("CASE") == 4

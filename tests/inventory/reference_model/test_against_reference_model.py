@@ -54,7 +54,7 @@ def test_reference_model_covers_every_builder_and_operation() -> None:
     drawn.append(build([("archive", ARCHIVE.draw(draw, state))]))  # It has no public builder.
     drawn.append(build([("set_memo", SET_MEMO.draw(draw, state))]))
     drawn.append(build([("amend_as_read", AMEND_AS_READ.draw(draw, state))]))
-    assert {type(call.operations[0]) for call in drawn} == set(get_args(commands.Operation))
+    assert {type(call.operations[-1]) for call in drawn} == set(get_args(commands.Operation))
 
 
 @pytest.mark.slow

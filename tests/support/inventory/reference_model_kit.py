@@ -19,6 +19,7 @@ TOPICS = [
     ["amend", "fulfill", "release", "backorder", "commit", "reverse"],
     ["set_on_hand", "purchase", "reverse", "reverse"],
     ["purchase", "reserve", "reserve", "backorder", "set_thresholds", "apply_count", "reverse"],
+    ["put_item", "put_item", "put_item", "delete_item", "reverse", "record_count"],
 ]
 """Groups of commands whose rules interact."""
 

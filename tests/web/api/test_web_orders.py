@@ -385,3 +385,14 @@ async def test_replayed_execute_of_a_released_reservation_is_a_conflict(call):
     await call("POST", "/reservations/1/release", {})
     again = await call("POST", "/execute", order, idempotency_key="order")
     assert (again.status, again.json["code"]) == (409, "reservation_closed")
+
+
+async def test_kit_is_defined_and_sold_over_http(call):
+    case = await call("PUT", "/items/CASE", {"components": {"MUG": 4}})
+    assert case.json["components"] == {"MUG": 4}
+    await call("POST", "/ship", {"lines": {"CASE": 2}}, idempotency_key="sale")
+    assert (await level(call))["on_hand"] == 2
+    assert (await call("PUT", "/items/CASE", {"components": {"MUG": 0}})).status == 400
+    seen = (await call("GET", "/items/CASE")).headers["etag"]
+    await call("PUT", "/items/CASE", {"components": {"MUG": 2}})
+    assert (await call("PUT", "/items/CASE", {"name": "Case"}, if_match=seen)).status == 412

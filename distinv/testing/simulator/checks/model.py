@@ -21,7 +21,6 @@ from distinv.testing.reference.operations import LevelKey
 from distinv.wire.batch import (
     CloseSession,
     ClusterSettings,
-    CredentialCommand,
     OpenCommand,
     PluginSwitch,
     Revocation,
@@ -163,7 +162,8 @@ class LogModel(ReferenceModel):
         self.outcomes[key] = self.execute(
             *self.sent[command.command],
             actor=session.name,
-            has_credential=isinstance(command, CredentialCommand),
+            has_credential=command.has_credential,
+            knows_kits=command.knows_kits,
         )
         self.position = max(self.position, (self.state.seq, 0))
         self._note_changes()

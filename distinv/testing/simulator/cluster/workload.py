@@ -7,14 +7,16 @@ from random import Random
 from typing import Any, NamedTuple
 
 from distinv.testing.reference.archiving import ARCHIVE
+from distinv.testing.reference.catalog import draw_components
 from distinv.testing.reference.model import Operation
 from distinv.testing.reference.operations import COMMANDS, Draw
-from distinv.testing.reference.reservations import SET_MEMO
+from distinv.testing.reference.reservations import AMEND_AS_READ, SET_MEMO
 from distinv.testing.reference.reversals import draw_exchange
 from distinv.testing.reference.rows import matching
 from distinv.testing.simulator.checks.history import History
 
 SKUS = ("apple", "Äpfel", "bolt")
+KIT = "case"
 LOCATIONS = ("main", "shelf")
 _TTLS_S = (0.02, 0.1, 0.3, 1.0)
 """Reservation lifetimes in seconds. They are short, so that reservations expire during a run."""
@@ -65,6 +67,7 @@ class Workload:
         # The spare SKU and location can be created and deleted without disrupting other commands.
         self._draw = Draw(random, (*SKUS * 3, "spare"), (*LOCATIONS * 3, "van"), _TTLS_S)
         self._orders = Draw(random, SKUS[:2], LOCATIONS, _TTLS_S[2:])
+        self._kits = Draw(random, (KIT, KIT, *SKUS[:2]), LOCATIONS, _TTLS_S[2:])
         self._counts = Draw(random, SKUS[2:], LOCATIONS[:1])
 
     def next(self) -> WorkloadCommand:
@@ -133,6 +136,19 @@ class Workload:
                 "transfer", lines={sku: units}, source=source, destination=elsewhere, happened=True
             ),
         )
+
+    def _kit(self) -> list[Operation]:
+        """Define a kit, or move one together with the items that may be its parts."""
+        state = self._history.model.state
+        draw = self._kits
+        if not state.components(KIT) or self._random.random() < 0.2:
+            return _one("put_item", sku=KIT, components=draw_components(draw, KIT))
+        names = ["receive", "ship", "purchase", "reserve", "backorder", "adjust", "transfer"]
+        names += ["amend", "fulfill", "reverse", "record_count", "delete_item"]
+        return self._drawn(draw, *names)
+
+    def _amend_as_read(self) -> list[Operation]:
+        return [("amend_as_read", AMEND_AS_READ.draw(self._orders, self._history.model.state))]
 
     def _drawn(self, draw: Draw, *names: str) -> list[Operation]:
         name = draw.one(*names)
@@ -245,5 +261,7 @@ _LATER_WORK: tuple[Callable[[Workload], list[Operation]], ...] = (
     *(Workload._count,) * 16,
     *(Workload._any_several,) * 4,
     *(Workload._take_from_cart,) * 4,
+    *(Workload._kit,) * 10,
+    *(Workload._amend_as_read,) * 2,
 )
 """The additional generators of a workload that uses every command."""

@@ -1,0 +1,32 @@
+"""`distinv items put` defines kits."""
+
+from __future__ import annotations
+
+import pytest
+from support.cli.command_line import CommandLine, stocked
+
+
+@pytest.mark.slow
+def test_items_put_defines_and_ends_a_kit(shop: CommandLine) -> None:
+    stocked(shop, "kit-cup")
+    shop("items", "put", "kit-tea", "--unit", "kg", "--scale", "3")
+    put = "items", "put", "kit-set", "--component", "kit-cup=4", "--component"
+    assert shop(*put, "kit-tea=25").status == 2  # This could mean grams or kilograms.
+    assert "twice" in shop(*put, "kit-cup=1").err
+    assert "kit-cup=4, kit-tea=250" in shop(*put, "kit-tea=0.25kg").out
+    levels = shop("receive", "kit-set=2", "--json").json["levels"]
+    assert [level["on_hand"] for level in levels] == [18, 500]
+    assert shop("items", "put", "kit-set", "--name", "Set", "--json").json["components"]
+    assert shop("items", "put", "kit-set", "--no-components", "--json").json["components"] == {}
+
+
+@pytest.mark.parametrize(
+    ("action", "part", "text"),
+    [("show", "a=1", "only with put"), ("put", "a=1@back", "no location")],
+)
+def test_items_refuses_a_misplaced_component(
+    shop: CommandLine, action: str, part: str, text: str
+) -> None:
+    ran = shop("items", action, "kit", "--component", part)
+    assert ran.status == 2
+    assert text in ran.err
