@@ -95,7 +95,7 @@ async def test_item_form_takes_the_most_parts_that_a_kit_can_have(shop):
         (rows(("CAN", "")), "Cola (CAN): Enter a quantity above 0."),
         (rows(("CAN", "1.5")), "Cola (CAN): This item allows at most 0 decimal places."),
         (rows(("MUG", "1"), ("036000291452", "2")), "Blue mug (MUG) is listed twice."),
-        (rows(("CASE", "40")), "'CASE'"),
+        (rows(("CASE", "40")), "'GIFT' cannot contain the kit 'CASE'."),
         (rows(("CAN", "6")) | {"reorder_point": "2"}, "A kit has no decimal places and no reorder"),
         (rows(("CAN", "6")) | {"scale": "2"}, "A kit has no decimal places and no reorder"),
     ],
@@ -131,6 +131,23 @@ async def test_item_form_keeps_or_reports_parts_that_someone_else_has_changed(sh
     assert await components(shop, "CASE") == {"CAN": 12}
     await send(conflict, "item")
     assert await components(shop, "CASE") == {"CAN": 6}
+
+
+async def test_item_form_explains_that_a_sold_kit_keeps_its_parts(shop):
+    await shop.client.purchase({"CASE": 1})
+    form = await visit(shop, "/ui/edit-item?sku=CASE")
+    refused = await send(form, "item", name="Mugs", **rows(("MUG", "24")))
+    assert "You can correct their quantities. For other parts, create a new item." in refused.text
+    assert form_of(refused, "item").fields["part.0"] == "MUG"
+    assert (await shop.client.get_item("CASE")).name == "Cola case"
+    assert 'type="checkbox" name="discontinued"' in refused.html
+    await send(refused, "item", **rows(("CAN", "12")))
+    assert await components(shop, "CASE") == {"CAN": 12}
+
+
+async def test_nested_kit_is_refused_in_german(shop):
+    refused = await submit(shop, f"{NEW}?lang=de", sku="PALLET", **rows(("CASE", "40")))
+    assert "'PALLET' kann das Set 'CASE' nicht enthalten." in refused.text
 
 
 async def test_form_of_a_part_offers_neither_parts_nor_another_unit(shop):
@@ -177,6 +194,7 @@ async def test_pack_reuses_an_equal_kit_and_never_takes_over_an_item(
     shop, sku, quantity, owner, parts
 ):
     await shop.client.put_item("MUG-PACK-6", name="Packed in advance")
+    await shop.client.put_item("OLD", components={"MUG": 6}, discontinued=True)
     await send(await question(shop, sku, query="&lang=de"), "pack", quantity=quantity)
     (item,) = await shop.client.find_items(NEW_CODE)
     assert (item.sku, item.components) == (owner, parts)
