@@ -73,8 +73,8 @@ def route_of(name):
 
 
 def operation_of(steps):
-    (operation,) = build(steps[-1:]).operations
-    return operation
+    """Return the last step's operation. For a kit, this is the one that sets its components."""
+    return build(steps[-1:]).operations[-1]
 
 
 def store_after(steps):
@@ -181,9 +181,10 @@ def test_command_is_denied_at_a_location_that_the_credential_does_not_cover(name
 def test_ledger_records_the_declared_kind_and_reason_of_each_operation(name):
     for steps, record in recorded_examples(name):
         operation = operation_of(steps)
-        (effect,) = [each for each in record.effects if each.kind == operation.kind]
+        effects = [each for each in record.effects if each.kind == operation.kind]
+        assert len(effects) == len(build(steps[-1:]).operations)
         if operation.reason is None:
-            assert not any(line.delta for line in effect.lines)
+            assert not any(line.delta for effect in effects for line in effect.lines)
         reasons = {row.reason for row in ledger_rows(record) if row.kind != "shortfall"}
         assert reasons <= {operation.about.reason or operation.reason}
 
