@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 from collections import Counter
+from contextlib import suppress
 
 from attrs import evolve
 
+from distinv.api import query_builders
 from distinv.api.backend import Backend
 from distinv.api.kits import read_kits
 from distinv.checkout.baskets import Basket, skus_of, summed, unlocated, without
 from distinv.checkout.orders import Order
 from distinv.checkout.statements import Parcel, Statement
+from distinv.errors import InvalidRequest
 from distinv.inventory.protocol.kits import Kits, parts_of
 from distinv.model import Line
 
@@ -26,6 +29,17 @@ async def read_kits_of(backend: Backend, statement: Statement, order: Order) -> 
 def possible_kits(lines: Basket, open_lines: Basket) -> list[str]:
     """Return the SKUs of some lines, except those in a reservation, which cannot be kits."""
     return sorted(skus_of(lines) - skus_of(open_lines))
+
+
+async def read_former_parts(backend: Backend, sku: str) -> set[str]:
+    """Return the parts of an ordinary item that was a kit while they moved."""
+    with suppress(InvalidRequest):  # A malformed SKU is refused when its line is booked.
+        # A SKU sorts before all others that start with it.
+        items, _ = await backend.query(query_builders.item_rows(sku, None, 1))
+        for item in items:
+            if item.sku == sku and item.part_set is not None:
+                return set(item.part_set.skus)
+    return set()
 
 
 def in_parts(statement: Statement, kits: Kits, shipped: Basket = ()) -> Statement:

@@ -12,8 +12,9 @@ from msgspec.structs import replace
 from distinv.api.arguments import time_us_of
 from distinv.api.history.reading import is_archived
 from distinv.checkout import doubts
-from distinv.checkout.baskets import skus_of, summed, without
+from distinv.checkout.baskets import of_items, outstanding, skus_of, summed, without
 from distinv.checkout.context import SettlementContext
+from distinv.checkout.kits import possible_kits, read_former_parts
 from distinv.checkout.memo import Dispute
 from distinv.checkout.orders import Order
 from distinv.checkout.statements import Parcel, Rules, Statement, contents_of, without_skus
@@ -72,6 +73,26 @@ def _next_dispute(
     if statement.rules.is_current:
         return None
     return replace(dispute, was_reserved=True)
+
+
+async def without_former_kits(context: SettlementContext, parcels: list[Parcel]) -> list[Parcel]:
+    """Refuse the items that look new only because they were kits when their parts were booked."""
+    order = context.order
+    unstated = skus_of(outstanding(order.shipped, context.statement.all_units))
+    if not unstated:
+        return parcels
+    lines = contents_of(parcels)
+    skus = possible_kits(lines, order.open_lines)
+    parts = await context.backend.run_each(read_former_parts, skus)
+    refused = [sku for sku, former in zip(skus, parts, strict=True) if former & unstated]
+    if refused:
+        error = ReservationClosed(
+            f"{refused[0]!r} is no longer a kit, but {order.reference} has shipped its parts. "
+            "List those parts in the order's lines instead of the kit.",
+            state="fulfilled",
+        )
+        context.refuse(of_items(lines, set(refused)), error)
+    return without_skus(parcels, refused)
 
 
 def check_locations_agree(context: SettlementContext) -> None:

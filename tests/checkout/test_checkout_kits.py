@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from support.checkout_shop import answer, archive, net
 
-from distinv import InsufficientStock, Line, OrderStatus, ReservationClosed, UnknownItem
+from distinv import InsufficientStock, Line, OrderStatus, Rejected, ReservationClosed, UnknownItem
 from distinv.api.backend import backend_of
 from distinv.sync import Checkout
 
@@ -175,6 +175,48 @@ def test_shipped_kit_needs_a_correction_after_its_quantity_is_lowered(store, che
     store.reverse(shipment, {"CAN": 4}, reason="correction")
     assert not answer(checkout, "shipped", CASE)
     assert cans(store) == (80, 0)
+
+
+DETOURS = {
+    "none": lambda store: None,
+    "other quantities": lambda store: store.put_item("GIFT", components={"CAN": 2, "MUG": 2}),
+    "emptied": lambda store: store.put_item("GIFT", components={}),
+    "deleted": lambda store: store.delete_item("GIFT"),
+}
+
+
+@pytest.mark.parametrize("detour", DETOURS)
+@pytest.mark.parametrize("is_counted", [False, True])
+def test_swapped_part_is_not_booked_for_an_order_that_has_left(
+    store, checkout, clock, detour, is_counted
+):
+    left_at = clock.later()
+    if is_counted:  # The counts absorb the shipment.
+        clock.later()
+        for sku, units in {"CAN": 100, "MUG": 5}.items():
+            store.set_on_hand(sku, units, reason="count", force=True)
+    answer(checkout, "shipped", {"GIFT": 1}, occurred_at=left_at)
+    DETOURS[detour](store)
+    for parts in {"CAN": 2, "LAMP": 1}, {"CAN": 2, "MUG": 1, "LAMP": 1}:
+        with pytest.raises(Rejected, match="new SKU"):
+            store.put_item("GIFT", components=parts)
+    store.put_item("GIFT", components={"CAN": 2, "MUG": 1})
+    assert not answer(checkout, "shipped", {"GIFT": 1}, occurred_at=left_at)
+    assert net(store, sku="LAMP") == 0
+
+
+def test_former_kit_is_not_booked_for_an_order_that_has_shipped_its_parts(store, checkout):
+    basket = {"CASE": 1, "CAN": 2}
+    checkout.reserve(1, basket)
+    checkout.ship(1, basket)
+    store.put_item("CASE", components={})
+    store.receive({"CASE": 5})
+    with pytest.raises(ReservationClosed, match="'CASE' is no longer a kit"):
+        checkout.ship(1, basket)
+    with pytest.raises(ReservationClosed, match="'CASE' is no longer a kit"):
+        answer(checkout, "shipped", basket | {"MUG": 1, "BAG": 1})
+    assert (net(store, sku="CASE"), net(store)) == (5, 4)
+    assert not answer(checkout, "shipped", {"CAN": 26, "MUG": 1})
 
 
 def test_units_that_left_before_their_item_became_a_kit_stay_as_they_are(store, checkout, clock):
