@@ -92,6 +92,10 @@ def test_sellable_kits_include_the_parts_that_the_order_has_reserved(checkout):
         checkout.available(1, "BAG")
 
 
+def test_preorder_reserves_the_parts_that_are_there(checkout):
+    assert checkout.reserve(1, {"CASE": 5}, preorder=True) == (Line("CAN", 100, "main"),)
+
+
 @pytest.mark.parametrize("location", ["main", "north"])
 @pytest.mark.parametrize("shipped", [{}, CASE])
 def test_preordered_kit_gets_its_parts_wherever_they_arrive(store, chain, location, shipped):

@@ -187,6 +187,16 @@ def test_sale_from_before_its_item_became_a_kit_needs_a_person_to_undo(shop, til
     assert stock(shop) == (106, 10)
 
 
+def test_only_the_unbooked_units_of_a_new_kit_are_replaced(shop, till):
+    shop.stock(TRAY=2)
+    till.take_back(2, {"TRAY": 3}, sale=till.sell(1, {"TRAY": 2}))
+    assert not till.sync()
+    shop.store.ship({"TRAY": 2})
+    shop.store.put_item("TRAY", components={"CAN": 6})
+    assert not till.sync()
+    assert till.waiting() == {"2": ("sale", {"CAN": 6})}
+
+
 def test_receipt_whose_kit_has_been_deleted_since_is_not_booked_again(shop, till):
     till.sell(1, CASE)
     sync_with_fault(till, "applied")
