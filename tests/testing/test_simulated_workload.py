@@ -20,8 +20,8 @@ pytestmark = pytest.mark.slow
 def test_workload_generates_every_command_of_the_reference_model() -> None:
     workload = Workload(Random(0), History(Limits()), any_command=True, archiving=True)
     drawn = [each for _ in range(5_000) for each in workload.next().operations]
-    assert {name for name, _ in drawn} == {*COMMANDS, "archive", "set_memo"}
-    kinds = {type(build([each]).operations[0]) for each in drawn}
+    assert {name for name, _ in drawn} == {*COMMANDS, "amend_as_read", "archive", "set_memo"}
+    kinds = {type(build([each]).operations[-1]) for each in drawn}
     assert kinds == set(get_args(commands.Operation))
 
 
