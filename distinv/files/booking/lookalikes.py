@@ -11,7 +11,7 @@ from typing import Literal, NamedTuple, TypeAlias
 
 from distinv.api.history.commands import PastCommand
 from distinv.config import SECOND
-from distinv.files.booking.marks import BatchId, note_of_import
+from distinv.files.booking.marks import BatchId, names_import
 
 _FULL_ROWS = 100
 """A batch of this size may have been full, since long notes and skipped lines leave fewer rows."""
@@ -43,7 +43,6 @@ class BatchOutline(NamedTuple):
     @classmethod
     def of(cls, batch: BatchId, command: PastCommand) -> BatchOutline:
         operations = command.operations
-        mark = note_of_import(batch.import_id)
         return cls(
             command.seq,
             command.time_us,
@@ -52,7 +51,9 @@ class BatchOutline(NamedTuple):
             kinds=frozenset(effect.kind for effect in operations),
             lines=sum(len(effect.lines) or 1 for effect in operations),
             units=sum(abs(line.delta) for effect in operations for line in effect.lines),
-            has_own_notes=any(effect.about.note != mark for effect in operations),
+            has_own_notes=not all(
+                names_import(effect.about.note, batch.import_id) for effect in operations
+            ),
         )
 
 

@@ -12,6 +12,7 @@ from support.files.order_imports import PLAIN, STATUS, OrderImportStore, counts
 from support.overwrites import send_overwrite
 
 from distinv import ImportReport, calls
+from distinv.files.booking.marks import DocumentMark, ImportMark, read_mark
 from distinv.files.orders.ledger import order_key
 
 AMENDED = ["order changed", "order changed by phone", "order changed; import shop"]
@@ -219,3 +220,11 @@ def test_undo_takes_a_batch_that_overtakes_the_parts_of_a_split_one(shop: OrderI
     send_overwrite(shop, "B", 7, note="top shelf", idempotency_key="shop:2")
     shop.undo_import("shop")
     assert shop.sold() == [0, 0, 0]
+
+
+@pytest.mark.parametrize("text", ["", "gift wrap", "a (document key=1) b"])
+@pytest.mark.parametrize("day", ["", "1.3.2026; paid"])
+def test_document_mark_is_read_as_it_was_written(text, day):
+    document = DocumentMark("till (2)", "2026-03-01", "9f86d081", "a; import b", since_us=0)
+    mark = read_mark(ImportMark("march", day, document=document).note(text))
+    assert (mark.import_id, mark.day, mark.document, mark.text) == ("march", day, document, text)
