@@ -1,7 +1,7 @@
 """Find the items that a shop knows by name, also after it has given them SKUs.
 
 An item's SKU cannot change. An item that was created from a name therefore keeps that name as its
-SKU, and its attributes record the SKU that the shop has added since.
+SKU, and its attributes record the shop's id of the product and the SKU that it has added since.
 """
 
 from __future__ import annotations
@@ -17,6 +17,8 @@ KNOWN_BY_NAME = "known_by_name"
 """The attribute of an item that a list has named without a SKU."""
 NEW_SKU = "new_sku"
 """The attribute with the SKU that a later list has given to such an item."""
+SHOP_ID = "shop_id"
+"""The attribute by which a later list finds such an item after its product was renamed."""
 
 
 class FileNames:
@@ -27,9 +29,13 @@ class FileNames:
         """The first name of each SKU that the file states."""
         self.products: dict[str, str] = {}
         """The product of each SKU that was made from a name."""
+        self.identified: dict[str, RowName] = {}
+        """The first name of each code, if it has a `shop_id`."""
         self._of_several_products: set[str] = set()
 
     def note(self, code: str, name: RowName) -> None:
+        if name.product:
+            self.identified.setdefault(code, name)
         if not name.replaces_sku:
             self.of_codes.setdefault(code, name.text)
         elif self.products.setdefault(code, name.product) != name.product:
@@ -55,6 +61,7 @@ class NamedItems:
         self._names = names
         self._by_name: dict[str, list[str]] = {}
         self._by_new_sku: dict[str, list[str]] = {}
+        self._by_shop_id: dict[str, list[str]] = {}
         self._without_new_sku: set[str] = set()
 
     def note(self, items: Iterable[ItemRow | Item]) -> None:
@@ -69,6 +76,8 @@ class NamedItems:
         # The owner renames the item when the product is renamed. Old orders keep the old name.
         for name in dict.fromkeys([item.sku, sku_of_name(item.name)]):
             self._by_name.setdefault(name, []).append(item.sku)
+        if shop_id := item.attributes.get(SHOP_ID):
+            self._by_shop_id.setdefault(str(shop_id), []).append(item.sku)
         if new_sku := item.attributes.get(NEW_SKU):
             self._by_new_sku.setdefault(str(new_sku), []).append(item.sku)
         else:
@@ -77,6 +86,10 @@ class NamedItems:
     def with_name(self, name: str) -> list[str]:
         """Return the SKUs of the items that have a name."""
         return self._by_name.get(sku_of_name(name), [])
+
+    def before_renaming(self, shop_id: str) -> list[str]:
+        """Return the items that a list has recorded with this id, and has given no SKU since."""
+        return [sku for sku in self._by_shop_id.get(shop_id, []) if sku in self._without_new_sku]
 
     def candidates(self, code: str, name: str) -> list[str]:
         """Return the items that were created before their product got the SKU `code`."""

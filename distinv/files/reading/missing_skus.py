@@ -22,8 +22,16 @@ class RowName(NamedTuple):
     text: str
     product: str = ""
     """The other system's id of the product. It tells apart two products with the same name."""
+    variant: str = ""
     replaces_sku: bool = False
     """Whether the row has no SKU of its own, and has got one from this name."""
+
+    @property
+    def shop_id(self) -> str:
+        """What identifies the goods after their product is renamed, or "" if the row lacks it."""
+        if self.product and self.variant:
+            return sku_of_name(f"{self.product} - {self.variant}")
+        return sku_of_name(self.product)
 
 
 def sku_of_name(name: str) -> str:

@@ -45,7 +45,8 @@ class RowNames:
         if len(variants) == 1 and heading_of(variants[0]) in self._placeholders:
             variants = []
         if variants:
-            return RowName(f"{title} - {' / '.join(variants)}", product)
+            variant = " / ".join(variants)
+            return RowName(f"{title} - {variant}", product, variant)
         return RowName(title, product)
 
 

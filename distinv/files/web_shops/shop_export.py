@@ -48,6 +48,7 @@ class Listing:
     """The SKU in the web shop, or ""."""
     name: str
     """The full name, with the variant."""
+    shop_id: str
     is_identified: bool
     """Whether the web shop would find the product from this row."""
     location: str
@@ -113,6 +114,7 @@ class ShopExport:
             row=number,
             sku=row["sku"],
             name=name.text if name else "",
+            shop_id=name.shop_id if name else "",
             is_identified=bool(is_identified),
             location=row.get("location", ""),
             is_tracked=any(texts) and row["offered"].lower() != self._untracked,

@@ -157,6 +157,31 @@ def test_renamed_item_is_found_by_both_names(shop):
     assert shop.stock == {"Mug": 6}
 
 
+@pytest.mark.parametrize("kind", ["set", "items"])
+@pytest.mark.parametrize("skus", [("", ""), ("S-1", "S-2")])
+def test_list_finds_a_renamed_product_by_its_handle(shop, kind, skus):
+    rows = "shirt,{},Size,S,,{},main,5\nshirt,{},Size,M,,{},main,7\n"
+    shop.book(STOCK + rows.format("Shirt", "", "Shirt", ""))
+    shop.book(STOCK + rows.format("Top", skus[0], "Top", skus[1]), kind)
+    shop.book(ORDERS + "#1,paid,,1,Shirt - S,\n#2,paid,,2,Top - S,\n", "orders")
+    assert shop.stock == {"Shirt - S": 2, "Shirt - M": 7}
+    assert shop.store.get_item("Shirt - M").name == "Top - M"
+
+
+def test_new_product_with_the_former_handle_of_a_listed_one_is_another_item(shop):
+    shop.book(STOCK + MUG.format("", 5))
+    shop.book(STOCK + "old,Mug,,,,,main,5\nmug,Big mug,,,,,main,2\n")
+    assert shop.stock == {"Mug": 5, "Big mug": 2}
+
+
+def test_new_sku_is_found_like_a_barcode_and_outlasts_the_attributes_of_its_list(shop):
+    shop.book(STOCK + MUG.format("", 5))
+    shop.book('sku,name,attributes\nM-1,Mug,"{""shelf"": 4}"\n', "items")
+    assert [item.sku for item in shop.store.find_items("M-1")] == ["Mug"]
+    shop.book(STOCK + MUG.format("M-1", 6))
+    assert shop.stock == {"Mug": 6}
+
+
 def test_name_of_several_items_rejects_its_order(shop):
     shop.store.put_item("A", name="Mug")
     shop.store.put_item("B", name="Mug")

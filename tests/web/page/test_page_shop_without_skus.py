@@ -84,5 +84,6 @@ async def test_woocommerce_finds_a_product_without_a_sku_by_its_id(tab, client):
     await book(tab, text, "set", is_first=True)
     await client.ship({"Mug": 1})
     assert await send(tab, text) == "ID,SKU,Stock\r\n7,,4\r\n"
+    assert await send(tab, text.replace("Mug", "Big mug")) == "ID,SKU,Stock\r\n7,,4\r\n"
     assert await send(tab, text.replace("7,", ",")) == ""
     assert await send(tab, text + "8,simple,,Mug,,1,5,9\n") == ""
