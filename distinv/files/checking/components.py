@@ -17,7 +17,7 @@ from distinv.files.booking.tally import Tally
 from distinv.files.checking.item_details import ItemDetails
 from distinv.files.checking.names import scan_items
 from distinv.files.reading.import_rows import ImportRow
-from distinv.inventory.protocol.outcomes import ItemRow
+from distinv.inventory.protocol.outcomes import ItemRow, PartSet
 
 
 class ComponentCheck:
@@ -73,8 +73,8 @@ class ComponentCheck:
                 "{sku!r} has stock, and cannot become a kit; move that stock to its parts first",
                 sku=row.sku,
             )
-        old_parts = dict(item.components).keys()
-        if old_parts != self._parts[row.sku].keys() and await _has_moved(backend, item):
+        old = item.part_set
+        if old and set(old.skus) != self._parts[row.sku].keys() and await _has_moved(backend, old):
             return Message(
                 "the parts of {sku!r} have moved, so only their quantities can change; give the "
                 "new contents a new SKU",
@@ -116,10 +116,10 @@ async def _has_stock(backend: Backend, sku: str) -> bool:
     return False
 
 
-async def _has_moved(backend: Backend, kit: ItemRow) -> bool:
-    """Return whether a part has moved since the kit was last saved. The servers look further."""
-    for part, _ in kit.components:
+async def _has_moved(backend: Backend, parts: PartSet) -> bool:
+    """Return whether a part has moved since it became one. The servers see archives too."""
+    for part in parts.skus:
         latest = await backend.query(query_builders.ledger(sku=part, limit=1, newest_first=True))
-        if any(entry.seq > kit.version for entry in latest):
+        if any(entry.seq >= parts.since_seq for entry in latest):
             return True
     return False

@@ -176,6 +176,32 @@ def test_unnumbered_sale_of_a_kit_is_recognized_in_another_file(shop, date):
     assert shop.stock() == [98, 99, 99]
 
 
+def test_unnumbered_sale_from_before_its_item_became_a_kit_is_recognized(shop):
+    options = {
+        "unnumbered_sales": True,
+        "changed_orders": "skip-repeats",
+        "times": {"date": "ignore"},
+    }
+    shop.put_item("BOX")
+    shop.receive({"BOX": 1})
+    rows = "BOX,1,2020-03-01"
+    shop.book("orders", "sku,quantity,date", rows, **options)
+    shop.put_item("BOX", components={"CAN": 6})
+    for more, cans in ("BOX,1,2020-03-01", 94), ("BOX,2,2020-03-02", 82):
+        rows += f" {more}"
+        shop.book("orders", "sku,quantity,date", rows, **options)
+        assert shop.stock() == [cans, 100, 100]
+
+
+@pytest.mark.parametrize("change", [{"name": "Case"}, {"components": {}}])
+def test_other_parts_stop_the_whole_list_even_if_the_kit_was_saved_since_a_sale(shop, change):
+    shop.ship({"CASE": 1})
+    shop.put_item("CASE", **change)
+    report = shop.load_items({"sku": "NEW"}, {"sku": "CASE", "components": {"CUP": 6}})
+    assert "only their quantities can change" in report.errors[0].message
+    assert "NEW" not in [item.sku for item in shop.iter_items()]
+
+
 @pytest.mark.parametrize("name", ["items.csv", "items.jsonl", "items.xlsx"])
 def test_exports_restore_kits_and_levels(shop, tmp_path, name):
     shop.export(tmp_path / name, what="items")
