@@ -43,6 +43,4 @@ def _is_binary(start: bytes, encoding: str) -> bool:
     is_legible = has_cells or "\ufffd" not in first_line
     if is_legible and _CONTROLS.isdisjoint(first_line):
         return False
-    if encoding in ("utf-16-le", "utf-16-be") and "\0" in first_line:
-        return True  # Only its zero bytes made the file look like UTF-16.
-    return len(_CONTROLS.intersection(text)) > 2
+    return "\0" in first_line or len(_CONTROLS.intersection(text)) > 2

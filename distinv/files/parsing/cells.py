@@ -8,8 +8,7 @@ from __future__ import annotations
 
 import csv
 import re
-from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any, TextIO, TypeAlias
 
@@ -23,13 +22,14 @@ from distinv.inventory.protocol.rules import is_text
 
 ROW_CHARS = 1 << 20
 """Maximum length of a row. A file with a longer row is not a table."""
-CELL_LINES = 200
-"""Number of lines in a row above which its quotation marks are suspected of being stray."""
 COLUMNS_MAX = 1_000
 SEPARATORS = ",;\t|"
 _UNMATCHED_QUOTES = Message(
-    "the quotation marks in this line do not match; add the missing one or remove the extra one"
+    "a cell in this line starts with a quotation mark, but does not end at the next one; remove "
+    "the marks, or put the whole cell in quotation marks and double those inside it"
 )
+_NUMBER = re.compile(r"\s*[+-]?\d[\d.,]*\s*")
+_INCH_MARK = re.compile(r'\d"\s*$')
 
 
 class CellRow(msgspec.Struct, frozen=True, gc=False):
@@ -86,196 +86,103 @@ def too_long(line: int) -> InvalidRequest:
 
 
 class _Lines(Iterator[str]):
-    """Feeds the lines of a file to `csv.reader`, and remembers those of the current row.
-
-    A stray quotation mark makes the reader swallow the following lines as one cell. Those lines
-    are then pushed back, so that only the line with the mark is lost.
-    """
+    """Feeds the lines of a file to `csv.reader`, and remembers those of the current row."""
 
     def __init__(self, file: TextIO) -> None:
         self._file = file
-        self._unread: deque[str] = deque()
         self.taken: list[str] = []
         """The lines of the current row. The caller clears this list before each row."""
         self._taken_chars = 0
         self.number = 0
         """Number of the last line that was taken, from 1."""
-        self._reread_chars = 0
 
     def __next__(self) -> str:
         """Return the next line. Raises csv.Error to give up a row that never seems to end."""
-        text = self._unread.popleft() if self._unread else self._file.readline(ROW_CHARS + 1)
-        if not text:
-            raise StopIteration
-        if len(text) > ROW_CHARS:
-            raise too_long(self.number + 1)
         if not self.taken:
             self._taken_chars = 0
-        self._taken_chars += len(text)
-        # Each stray quotation mark causes lines to be read again. Once that has happened often,
-        # long rows are given up early, or the file would take quadratic time.
-        is_too_costly = len(self.taken) >= CELL_LINES and self._reread_chars > 2 * ROW_CHARS
-        if is_too_costly or self._taken_chars > ROW_CHARS:
-            self._unread.appendleft(text)
+        if self._taken_chars > ROW_CHARS:
             raise csv.Error
-        self.taken.append(text)
+        text = self._file.readline(ROW_CHARS + 1)
+        if not text:
+            raise StopIteration
         self.number += 1
+        if len(text) > ROW_CHARS:
+            raise too_long(self.number)
+        self._taken_chars += len(text)
+        self.taken.append(text)
         return text
-
-    def keep_only_first(self) -> None:
-        """End the current row after its first line. Its other lines will be read again."""
-        swallowed = self.taken[1:]
-        del self.taken[1:]
-        self._unread.extendleft(reversed(swallowed))
-        self.number -= len(swallowed)
-        self._reread_chars += sum(map(len, swallowed))
 
 
 def csv_rows(path: Path, encoding: str, separator: str) -> Rows:
     """Return a row source that reopens the file each time, since an import makes several passes."""
+    # A product's description can exceed the default, and the module has no limit per reader.
+    csv.field_size_limit(max(csv.field_size_limit(), ROW_CHARS))
 
     def rows(heading: int, width: int) -> Iterator[CellRow]:
         with open_text(path, encoding, newline="") as file:
-            yield from _CsvParser(file, separator, heading, width).rows()
+            for row in _parse(file, separator, width):
+                if row.line > heading:
+                    yield row
 
     return rows
 
 
-class _CsvParser:
-    """One pass over a CSV file. See `Rows` for `heading` and `width`."""
-
-    def __init__(self, file: TextIO, separator: str, heading: int, width: int) -> None:
-        self._lines = _Lines(file)
-        self._reader = _reader(self._lines, separator)
-        self._separator = separator
-        self._heading = heading
-        self._width = width
-        self._trusts_quotes = not heading
-        """Whether a cell of several lines is taken as intended. That is so if a program wrote the
-        file, or if there are no headings yet with which to compare the lines.
-        """
-
-    def rows(self) -> Iterator[CellRow]:
-        """Yield the rows below the headings, except empty ones."""
-        taken = self._lines.taken
-        while True:
-            taken.clear()
-            line = self._lines.number + 1
-            problem = ""
-            try:
-                cells = self._next_cells()
-            except StopIteration:
-                return
-            except csv.Error:
-                self._lines.keep_only_first()
-                cells = _split_leniently(taken[0], self._separator)
-                if any(map(_has_open_quote, cells)):
-                    problem = _UNMATCHED_QUOTES
-            is_quoted = taken[0][0] == '"'
-            is_multiline = len(taken) > 1
-            if line <= self._heading:
-                self._trusts_quotes = is_quoted  # People do not quote their headings.
-            elif is_multiline and (swallowed := self._swallowed_rows(line)):
-                yield from swallowed
-            elif any(cells):
-                may_have_errors = is_multiline or "#" in taken[0]  # This test only saves time.
-                has_errors = may_have_errors and not ERRORS.isdisjoint(cells)
-                yield CellRow(line, cells, problem, is_quoted, has_errors)
-
-    def _next_cells(self) -> list[str]:
-        """Read one row. Raises csv.Error if its quoting is wrong, and StopIteration at the end."""
+def _parse(file: TextIO, separator: str, width: int) -> Iterator[CellRow]:
+    """Yield the rows that are not empty. `width` is the number of headings, or 0 if unknown."""
+    lines = _Lines(file)
+    reader = csv.reader(lines, delimiter=separator, skipinitialspace=True, strict=True)
+    taken = lines.taken
+    while True:
+        taken.clear()
+        line = lines.number + 1
         try:
-            cells = next(self._reader)
-        except csv.Error as error:
-            if "field limit" not in str(error):  # The `csv` module has no error codes.
-                raise
-            cells = _split_long_row(self._lines, self._separator)
-        taken = self._lines.taken
-        is_suspect = len(taken) > CELL_LINES and not self._trusts_quotes
-        if is_suspect and _are_rows(taken, self._separator, self._width):
-            raise csv.Error  # Two stray quotation marks that are far apart happened to match.
-        return cells
+            cells = next(reader)
+        except StopIteration:
+            return
+        except csv.Error:
+            yield from _misquoted(taken, line, separator)
+            continue
+        is_multiline = len(taken) > 1
+        if is_multiline and _are_rows(taken, separator, widths=(width, len(cells))):
+            yield from _misquoted(taken, line, separator)
+        elif any(cells):
+            may_have_errors = is_multiline or "#" in taken[0]  # This test only saves time.
+            has_errors = may_have_errors and not ERRORS.isdisjoint(cells)
+            yield CellRow(line, cells, "", taken[0][0] == '"', has_errors)
 
-    def _swallowed_rows(self, first_line: int) -> list[CellRow]:
-        """Return the lines of a multi-line row as malformed rows, if each looks like a whole row.
 
-        Two stray quotation marks are valid CSV, and would silently hide the rows between them.
-        """
-        if self._trusts_quotes:
-            return []
-        taken = self._lines.taken
-        # A two-line cell is probably text with a line break, unless it ends in an inch mark.
-        if len(taken) == 2 and not re.search(r'\d"\s*$', taken[-1]):
-            return []
-        rows = [_split_ignoring_quotes(text, self._separator) for text in taken]
-        if any(len(cells) != self._width for cells in rows):
-            return []
+def _are_rows(lines: Sequence[str], separator: str, widths: tuple[int, int]) -> bool:
+    """Return whether the lines of one row look like rows of their own, and not like a description.
+
+    Two stray quotation marks are valid CSV, and would silently hide the rows between them.
+    """
+    rows = [_split(text, separator) for text in lines if text.strip()]
+    whole_rows = [cells for cells in rows if len(cells) in widths]
+    with_numbers = [cells for cells in whole_rows if any(map(_NUMBER.fullmatch, cells))]
+    if len(with_numbers) > 1:
+        return True
+    has_other_quotes = "".join(lines).count('"') > 2  # Then a program has written the row.
+    if has_other_quotes or len(whole_rows) <= len(rows) / 2:
+        return False
+    return len(whole_rows) > 2 or bool(_INCH_MARK.search(lines[-1]))
+
+
+def _misquoted(lines: Sequence[str], first_line: int, separator: str) -> Iterator[CellRow]:
+    """Yield each line of a row with wrong quoting as a malformed row, so that none is lost."""
+    problem = _UNMATCHED_QUOTES
+    if len(lines) > 1:
         problem = Message(
-            "the quotation marks in lines {first} and {last} turn all the text between them into "
-            'one cell; if these lines are separate rows, write each quotation mark as ""',
+            "the quotation mark in line {first} turns the text up to line {last} into one cell; "
+            "remove the mark, or else the line breaks in that cell",
             first=first_line,
-            last=first_line + len(taken) - 1,
+            last=first_line + len(lines) - 1,
         )
-        return [CellRow(line, cells, problem) for line, cells in enumerate(rows, first_line)]
+    for line, text in enumerate(lines, first_line):
+        cells = _split(text, separator)
+        if any(cells):
+            yield CellRow(line, cells, problem)
 
 
-def _reader(lines: Iterable[str], separator: str) -> Iterator[list[str]]:
-    """Return a CSV reader that raises csv.Error for wrong quoting, instead of guessing."""
-    return csv.reader(lines, delimiter=separator, skipinitialspace=True, strict=True)
-
-
-def _has_open_quote(cell: str) -> bool:
-    """Return whether a cell starts a quotation without ending it. An inch mark starts none."""
-    return cell.startswith('"') and cell.count('"') % 2 == 1
-
-
-def _are_rows(lines: Sequence[str], separator: str, width: int) -> bool:
-    """Return whether most of the lines have as many cells as the table has columns.
-
-    Such lines are rows that stray quotation marks have swallowed, and not one long description.
-    """
-    full_rows = sum([text.count(separator) == width - 1 for text in lines])
-    return full_rows > len(lines) / 2
-
-
-def _split_long_row(lines: _Lines, separator: str) -> list[str]:
-    """Finish reading a row that has a cell above the `csv` module's limit. Raises csv.Error.
-
-    Raising that limit would affect the whole process.
-    """
-    # The row continues for as long as a quotation is open.
-    quotes = sum([text.count('"') for text in lines.taken])
-    while quotes % 2 and (text := next(lines, "")):
-        quotes += text.count('"')
-    end = re.escape(separator)
-    cell = re.compile(rf' *+(?:"(?P<quoted>(?:[^"]++|"")*+)"|(?P<bare>[^"{end}\r\n]*+)){end}')
-    row = "".join(lines.taken).rstrip("\r\n") + separator
-    cells = []
-    position = 0
-    while found := cell.match(row, position):
-        if found["quoted"] is None:
-            cells.append(found["bare"])
-        else:
-            cells.append(found["quoted"].replace('""', '"'))
-        position = found.end()
-    if position < len(row):
-        raise csv.Error
-    return cells
-
-
-def _split_leniently(text: str, separator: str) -> list[str]:
-    """Split a line with malformed quoting into cells.
-
-    Hand-edited lines are often still usable, and even a rejected one needs cells for the report.
-    """
-    # Often the only fault is padding between a closing quotation mark and the end of the cell.
-    unpadded = re.sub(rf'"[ \t]+(?={re.escape(separator)}|\r?\n?$)', '"', text)
-    try:
-        return next(_reader([unpadded], separator))
-    except csv.Error:  # Treat the quotation marks as part of the text.
-        return _split_ignoring_quotes(text, separator)
-
-
-def _split_ignoring_quotes(text: str, separator: str) -> list[str]:
-    """Split a line as if its quotation marks were ordinary text, like the inch mark in `3"`."""
+def _split(text: str, separator: str) -> list[str]:
+    """Split a line as if its quotation marks were ordinary text."""
     return text.rstrip("\r\n").split(separator)

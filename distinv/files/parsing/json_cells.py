@@ -1,33 +1,31 @@
 """Parse JSON into rows: one object per line, a list of objects, or such a list within an object.
 
-A file is read piece by piece. An invalid object is reported on its own, but a file that is cut off
-is rejected, because nobody knows what it lacks.
+`json` parses single lines, and ijson streams a document, which may not fit in memory. An invalid
+line is reported on its own. A document with a syntax error is rejected, and so is a file that is
+cut off, because nobody knows what it lacks.
 """
 
 from __future__ import annotations
 
 import json
-import re
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, NamedTuple, TextIO
 
+import ijson  # type: ignore[import-untyped]
+
 from distinv._util.messages import Message
 from distinv.errors import InvalidRequest
 from distinv.files.parsing.cells import COLUMNS_MAX, ROW_CHARS, CellRow, Rows, too_long
-from distinv.files.parsing.encodings import open_text
+from distinv.files.parsing.encodings import is_valid, open_text
 
 _Path = tuple[str, ...]
 """The keys that lead to a value."""
-_PIECE_CHARS = 1 << 16
 _DEPTH_MAX = 8
 """Maximum number of objects around the list."""
+_NESTING_MAX = 100
 _Inherit = Callable[[dict[str, Any]], dict[str, Any]]
 """Selects those of the values around the list that apply to every row."""
-_WHITE = re.compile(r"[\ufeff\s,]*")
-_NEXT = re.compile(r"\}\s*+,\s*+(?=\{)|\](?=[\s}]*+\Z)")
-"""Matches the start of the next object in a list, or the end of the file's last list."""
-_STRING = re.compile(r'"(?:[^"\\]++|\\.)*+"?')
 _PADDING = "\ufeff \t\r\n"
 """White space and the byte-order mark, which concatenated files have in the middle too."""
 _INVALID = object()
@@ -54,8 +52,13 @@ def json_rows(path: Path, encoding: str, role_of: Callable[[str], str], inherit:
         with open_text(path, encoding) as file:
             if _has_lines(file):
                 yield from _json_lines(file)
-            else:
+                return
+            try:
                 yield from _document(file, role_of, inherit)
+            except UnicodeDecodeError as error:
+                if not is_valid(path, encoding):
+                    raise
+                raise _invalid(error) from None  # An escape such as \udc00 is half a character.
 
     return rows
 
@@ -94,50 +97,34 @@ def _several_lists(*paths: _Path) -> InvalidRequest:
     )
 
 
-def _invalid(number: int) -> InvalidRequest:
-    """Return the error for a syntax error after which parsing cannot resume."""
+def _invalid(cause: Exception) -> InvalidRequest:
+    """Return the error for a syntax error. The parser's message quotes the text around it."""
     return InvalidRequest(
         Message(
-            "the file is not valid JSON at object {number}, and the objects after it cannot be "
-            "read; correct that object",
-            number=number,
+            "the file is not valid JSON ({cause:.200}); correct it, or export it again",
+            cause=" ".join(str(cause).partition("(right here)")[0].split()),
         )
     )
-
-
-def _is_truncated(error: Exception, length: int, margin: int = 10) -> bool:
-    """Return whether a parse error may only mean that the text, of `length`, ends too early.
-
-    The error for an incomplete token, such as `fals`, points up to `margin` before the end.
-    """
-    if not isinstance(error, json.JSONDecodeError):
-        return False
-    return error.pos >= length - margin or error.msg.startswith("Unterminated")
 
 
 # --- one object per line ----------------------------------------------------------------------
 
 
 def _has_lines(file: TextIO) -> bool:
-    """Return whether the file has one object per line, rather than being a single document.
-
-    The first line is judged by its brackets and not parsed, because it may be an invalid row.
-    """
-    start = file.read(ROW_CHARS + 2).lstrip(_PADDING)
+    """Return whether the file has one object per line, rather than being a single document."""
+    first_line, _, rest = file.read(ROW_CHARS + 2).lstrip(_PADDING).partition("\n")
     file.seek(0)
-    first_line, _, rest = start.partition("\n")
-    if first_line.startswith("["):
-        return False
-    if not first_line.startswith("{"):
-        return True  # No document starts like this, but the other lines may be valid.
-    rest = rest.lstrip(_PADDING)
-    if not rest:
-        return False
-    syntax = _STRING.sub("", first_line.rstrip())
-    expects_value = syntax.count("[") > syntax.count("]") or syntax.endswith(":")
-    if rest.startswith("{") and not expects_value:
-        return True  # The next object cannot be a part of the first one.
-    return syntax.count("{") <= syntax.count("}")
+    if not first_line:
+        return True
+    may_wrap_rows = "[" in first_line and not rest.strip(_PADDING)
+    return not may_wrap_rows and isinstance(_parse_line(first_line), dict)
+
+
+def _parse_line(line: str) -> Any:
+    try:
+        return _decoder.decode(line.strip(_PADDING).removesuffix(","))
+    except (ValueError, RecursionError):
+        return _INVALID
 
 
 def _json_lines(file: TextIO) -> Iterator[CellRow]:
@@ -147,17 +134,11 @@ def _json_lines(file: TextIO) -> Iterator[CellRow]:
         number += 1
         if len(line) > ROW_CHARS:
             raise too_long(number)
-        text = line.strip(_PADDING).removesuffix(",")
-        if not text:
+        if not line.strip(_PADDING):
             continue
-        try:
-            value = _decoder.decode(text)
-        except (ValueError, RecursionError) as error:
-            is_open = text[0] == "{" and text[-1] != "}"
-            is_last = not line.endswith("\n")
-            if is_last and is_open and _is_truncated(error, len(text)):
-                raise _cut_off() from None
-            value = _INVALID
+        value = _parse_line(line)
+        if value is _INVALID and not line.endswith(("\n", "}")):
+            raise _cut_off()
         yield _json_row(number, value)
 
 
@@ -173,189 +154,124 @@ class _Member(NamedTuple):
     """The elements, if the value is a list. They must be consumed before the next member."""
 
 
-class _Scanner:
-    """Reads the values of a JSON document in turn, without loading the whole document.
-
-    A parameter `number` is the position of the current object in its list, for error messages.
-    """
+class _Source:
+    """Feeds a file to ijson as UTF-8, and limits the size of a row."""
 
     def __init__(self, file: TextIO) -> None:
         file.seek(0)
         self._file = file
-        self._buffer = ""
-        self._position = 0
-        self._reparsed_chars = 0
+        self.is_exhausted = False
+        self.row = 1
+        """Position of the current object in its list."""
+        self.row_chars = 0
+        """Number of characters that were read since the start of the current row or member."""
 
-    @property
-    def _unread_chars(self) -> int:
-        return len(self._buffer) - self._position
+    def read(self, size: int) -> bytes:
+        if self.row_chars > ROW_CHARS:
+            raise too_long(self.row)
+        text = self._file.read(size)
+        self.is_exhausted = not text
+        self.row_chars += len(text)
+        return text.encode()
 
-    def _drop_parsed(self) -> None:
-        """Forget the text that has been read, so that the buffer does not grow with the file."""
-        self._buffer = self._buffer[self._position :]
-        self._position = 0
 
-    def _extend(self) -> bool:
-        """Read more of the file, and return False at its end.
+class _Parser:
+    """Reads the values of a JSON document in turn, without loading the whole document."""
 
-        The unread text at least doubles, so that a long value is parsed only a few times.
-        """
-        self._drop_parsed()
-        more = self._file.read(max(_PIECE_CHARS, self._unread_chars))
-        self._buffer += more
-        return bool(more)
+    def __init__(self, file: TextIO) -> None:
+        self._source = _Source(file)
+        self._events = self._parse()
 
-    def peek(self) -> str:
-        """Skip white space and commas, and return the next character, or "" at the end."""
-        while True:
-            if skipped := _WHITE.match(self._buffer, self._position):
-                self._position = skipped.end()
-            if self._position < len(self._buffer):
-                return self._buffer[self._position]
-            if not self._extend():
-                return ""
+    def _parse(self) -> Iterator[tuple[str, Any]]:
+        try:
+            # Without `use_float`, an integer of thousands of digits crashes ijson's C extension.
+            yield from ijson.basic_parse(self._source, multiple_values=True, use_float=True)
+        except ijson.JSONError as error:
+            raise (_cut_off() if self._source.is_exhausted else _invalid(error)) from None
 
-    def take(self, char: str) -> bool:
-        """Consume `char` if it comes next. Raises InvalidRequest at the end of the file."""
-        following = self.peek()
-        if not following:
-            raise _cut_off()
-        if following != char:
-            return False
-        self._position += 1
-        return True
+    def next_event(self) -> str:
+        """Consume the start of the next top-level value, and return its kind, or "" at the end."""
+        event, _ = next(self._events, ("", None))
+        return event
 
-    def value(self, number: int) -> Any:
-        """Read the next value. If it is invalid, skip to the next object and return `_INVALID`."""
-        self.peek()
-        while True:
-            if self._position > _PIECE_CHARS:
-                self._drop_parsed()  # Every JSONDecodeError rescans the buffer to count lines.
-            try:
-                value, end = _decoder.raw_decode(self._buffer, self._position)
-            except (ValueError, RecursionError) as error:
-                if self._extend_if_truncated(error, number):
-                    continue
-                self._skip_invalid(error, number)
-                return _INVALID
-            length = end - self._position
-            # A number at the end of the buffer, even `1e+`, may continue in the next piece.
-            may_continue = type(value) is not dict and end >= len(self._buffer) - 2
-            if may_continue and self._extend():
-                continue
-            self._position += length
-            return value
-
-    def _extend_if_truncated(self, error: Exception, number: int) -> bool:
-        """Read more if that may cure a parse error, and return whether to parse again.
-
-        Raises InvalidRequest if the value is too long, or if the file ends within it.
-        """
-        if not _is_truncated(error, len(self._buffer)):
-            return False
-        if self._unread_chars > ROW_CHARS:
-            raise too_long(number) from None
-        is_at_very_end = _is_truncated(error, len(self._buffer.rstrip()), margin=0)
-        if self._extend():
-            return True
-        if is_at_very_end:
-            raise _cut_off() from None
-        return False
-
-    def _skip_invalid(self, error: Exception, number: int) -> None:
-        """Move past an invalid object, so that the rest of its list can still be read."""
-        boundary = self._next_boundary(number)
-        if boundary[0] != "]":
-            self._position = boundary.end()
-        elif boundary.start() > self._position:
-            self._position = boundary.start()  # `elements` consumes the bracket.
-        else:
-            raise _invalid(number)  # Skipping nothing would loop forever.
-        # The boundary may be inside the invalid object, whose nested objects are then parsed
-        # repeatedly. Without a limit, that would take quadratic time.
-        parsed_up_to = getattr(error, "pos", len(self._buffer))
-        self._reparsed_chars += max(0, parsed_up_to - self._position)
-        if self._reparsed_chars > 2 * ROW_CHARS:
-            raise _invalid(number)
-
-    def _next_boundary(self, number: int) -> re.Match[str]:
-        """Read on to the next object or the list's end. Raises InvalidRequest if there is none."""
-        while (boundary := _NEXT.search(self._buffer, self._position)) is None:
-            if self._unread_chars > ROW_CHARS:
-                raise too_long(number)
-            if not self._extend():
-                looks_complete = self._buffer.rstrip().endswith(("]", "}"))
-                raise _invalid(number) if looks_complete else _cut_off()
-        return boundary
+    def _value(self, event: str, value: Any, depth: int = 0) -> Any:
+        """Read the value that starts with this event."""
+        if depth > _NESTING_MAX:
+            raise InvalidRequest(
+                Message("the JSON is nested more than {limit} levels deep", limit=_NESTING_MAX)
+            )
+        if event == "start_map":
+            pairs = []
+            for event, key in self._events:
+                if event == "end_map":
+                    break
+                event, value = next(self._events)
+                if value is None:  # This test only saves time: other values are complete.
+                    value = self._value(event, value, depth + 1)
+                pairs.append((key, value))
+            return _object(pairs)
+        if event == "start_array":
+            values = []
+            for event, value in self._events:
+                if event == "end_array":
+                    break
+                values.append(self._value(event, value, depth + 1))
+            return values
+        return value
 
     def elements(self) -> Iterator[CellRow]:
-        """Yield the elements of the list that comes next."""
-        self.take("[")
-        number = 0
-        while not self.take("]"):
-            number += 1
-            yield _json_row(number, self.value(number))
+        """Yield the values up to the end of the current list, or of the file."""
+        for number, (event, value) in enumerate(self._events, 1):
+            if event == "end_array":
+                return
+            self._source.row = number
+            self._source.row_chars = 0
+            yield _json_row(number, self._value(event, value))
 
     def members(self, parent: _Path = ()) -> Iterator[_Member]:
-        """Yield the members of the next object, flattened, since the rows may be at any depth."""
-        self.take("{")
-        while not self.take("}"):
-            key = self.value(number=1)
-            if not isinstance(key, str) or not self.take(":"):
-                raise _invalid(number=1)
+        """Yield the members of the current object, flattened, as the rows may be at any depth."""
+        for event, key in self._events:
+            if event == "end_map":
+                return
+            self._source.row_chars = 0
             path = (*parent, key)
-            if self.peek() == "{" and len(parent) < _DEPTH_MAX:
+            event, value = next(self._events)
+            if event == "start_map" and len(parent) < _DEPTH_MAX:
                 yield from self.members(path)
-            elif self.peek() == "[":
+            elif event == "start_array":
                 yield _Member(path, rows=self.elements())
             else:
-                yield _Member(path, value=self.value(number=1))
+                yield _Member(path, value=self._value(event, value))
 
 
 def _document(file: TextIO, role_of: Callable[[str], str], inherit: _Inherit) -> Iterator[CellRow]:
-    """Return the rows of the document's list, or else the top-level objects themselves.
+    """Yield the rows of the document's list, or else the top-level objects themselves.
 
     An object is read twice, because a value that applies to all rows may follow their list.
     """
-    scanner = _Scanner(file)
-    if scanner.peek() == "[":
-        return _top_level_list(scanner)
+    parser = _Parser(file)
+    first_event = parser.next_event()
+    if first_event == "start_array":
+        yield from parser.elements()
+        if parser.next_event():  # Anything after the list would be lost.
+            raise _several_lists()
+        return
     outline = _Outline(role_of)
-    list_path = outline.find_list(scanner)
+    list_path = outline.find_list(parser) if first_event == "start_map" else None
     if list_path is None:
-        return _top_level_objects(_Scanner(file))
-    inherited = inherit(outline.values_around(list_path))
-    return _nested_list(_Scanner(file), list_path, inherited, role_of)
-
-
-def _top_level_list(scanner: _Scanner) -> Iterator[CellRow]:
-    """Yield a list's elements. Anything after the list is an error, since it would be lost."""
-    number = 0
-    for row in scanner.elements():
-        number = row.line
-        yield row
-    if scanner.peek() == "[":
-        raise _several_lists()
-    if scanner.peek():
-        raise _invalid(number)
-
-
-def _top_level_objects(scanner: _Scanner) -> Iterator[CellRow]:
-    """Yield objects that follow each other without a list around them."""
-    number = 0
-    while scanner.peek():
-        number += 1
-        yield _json_row(number, scanner.value(number))
+        yield from _Parser(file).elements()
+    else:
+        inherited = inherit(outline.values_around(list_path))
+        yield from _nested_list(_Parser(file), list_path, inherited, role_of)
 
 
 def _nested_list(
-    scanner: _Scanner, list_path: _Path, inherited: dict[str, Any], role_of: Callable[[str], str]
+    parser: _Parser, list_path: _Path, inherited: dict[str, Any], role_of: Callable[[str], str]
 ) -> Iterator[CellRow]:
     """Yield the rows at `list_path`, completed by the `inherited` values, such as a location."""
-    for member in scanner.members():
-        if member.rows is None:
-            continue
-        for row in member.rows:
+    parser.next_event()
+    for member in parser.members():
+        for row in member.rows or ():
             if member.path != list_path:
                 continue  # Other lists are read only to get past them.
             for key, value in inherited.items():
@@ -377,12 +293,12 @@ class _Outline:
         """The roles of the keys in each list of objects."""
         self._last_empty_list: _Path | None = None
 
-    def find_list(self, scanner: _Scanner) -> _Path | None:
+    def find_list(self, parser: _Parser) -> _Path | None:
         """Read the object, and return the path of its rows, or None if it is a row itself.
 
         Raises InvalidRequest if several lists qualify, or if another document follows.
         """
-        for count, member in enumerate(scanner.members()):
+        for count, member in enumerate(parser.members()):
             is_own_sku = len(member.path) == 1 and member.path[0].casefold() == "sku"
             if is_own_sku or count > 10 * COLUMNS_MAX:  # No wrapper has so many members.
                 return None
@@ -393,7 +309,7 @@ class _Outline:
         candidates = self._candidates()
         if not candidates:
             return None
-        if len(candidates) > 1 or scanner.peek():
+        if len(candidates) > 1 or parser.next_event():
             raise _several_lists(*candidates)
         return candidates[0]
 

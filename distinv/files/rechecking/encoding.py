@@ -6,13 +6,10 @@ from pathlib import Path
 
 from attrs import evolve, frozen
 
-from distinv._util.messages import Message
-from distinv.errors import AnswerNeeded, InvalidRequest
+from distinv.errors import AnswerNeeded
 from distinv.files.parsing.encodings import Content, inspect_file, is_valid
-from distinv.files.questions import answer, asking
 from distinv.files.reading.table import Table
 from distinv.layout import Layout
-from distinv.model import Question
 
 
 @frozen
@@ -61,35 +58,10 @@ def _provisional(path: Path, purpose: str, encoding: str | None) -> Decoding:
 
 def _guess_again(path: Path, purpose: str, earlier: str) -> Decoding:
     """Use an earlier file's encoding, with a doubt if this file seems to have another."""
-    as_before = inspect_file(path, purpose, earlier)
     try:
-        detected = inspect_file(path, purpose, None)
-    except InvalidRequest:  # This file alone does not tell.
-        return Decoding(as_before)
-    if detected.encoding == as_before.encoding:
-        return Decoding(as_before)
-    if not is_valid(path, earlier):
-        return Decoding(detected)
-    if _decode_alike(path, earlier, detected.encoding):
-        return Decoding(as_before)
-    text = Message(
-        "the file seems to be in the encoding {detected}, but an earlier file was in {earlier}",
-        detected=detected.encoding,
-        earlier=earlier,
-    )
-    answers = [
-        answer(Message("read it in the encoding {encoding}", encoding=encoding), encoding=encoding)
-        for encoding in (detected.encoding, earlier)
-    ]
-    doubt = asking(Question("encoding", "", text, tuple(answers)))
-    # Detection is unreliable for a few words, so it stops the import only if stock could go astray.
-    return Decoding(as_before, doubt, roles=("sku", "location"))
-
-
-def _decode_alike(path: Path, one: str, other: str) -> bool:
-    """Return whether two code pages give the same text, so that there is nothing to ask."""
-    with path.open("rb") as file:
-        while chunk := file.read(1 << 20):
-            if chunk.decode(one, "replace") != chunk.decode(other, "replace"):
-                return False
-    return True
+        return Decoding(inspect_file(path, purpose, None, usual=earlier))
+    except AnswerNeeded as doubt:
+        if not is_valid(path, earlier):
+            return _provisional(path, purpose, None)
+        # A few words are often misjudged, so the import stops only if stock could go astray.
+        return Decoding(inspect_file(path, purpose, earlier), doubt, roles=("sku", "location"))

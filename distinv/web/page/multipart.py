@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-import re
+from functools import partial
 from typing import IO
 
 import anyio.to_thread
+from python_multipart.exceptions import FormParserError
+from python_multipart.multipart import MultipartParser, parse_options_header
 
 from distinv.web.bodies import Upload
 from distinv.web.page.visit import Visit
@@ -13,9 +15,7 @@ from distinv.web.problems import RequestError
 
 _FIELDS_MAX = 10
 _TEXT_BYTES_MAX = 4096
-"""Maximum size of a part's headers, and of a field other than the file."""
-_BOUNDARY = re.compile(r'multipart/form-data;.*?\bboundary="?([^";]{1,70})', re.IGNORECASE)
-_NAMES = re.compile(r'; *name="([^"]*)"(?:; *filename="([^"]*)")?')
+"""Maximum size of a part's header, and of a field other than the file."""
 
 
 async def read_form(visit: Visit, file: IO[bytes]) -> str:
@@ -23,10 +23,13 @@ async def read_form(visit: Visit, file: IO[bytes]) -> str:
 
     The name is empty if no file was chosen. Raises RequestError, ClientDisconnect or OSError.
     """
-    found = _BOUNDARY.match(visit.headers.get("content-type", ""))
-    if found is None:
+    media_type, options = parse_options_header(visit.headers.get("content-type"))
+    if media_type != b"multipart/form-data" or not options.get(b"boundary"):
         raise _invalid()
-    parser = FormParser(found[1].encode("latin-1"), file)
+    try:
+        parser = FormParser(options[b"boundary"], file)
+    except FormParserError:
+        raise _invalid() from None
     body = Upload(visit.request.receive, visit.headers)
     await body.copy_to(lambda data: anyio.to_thread.run_sync(parser.feed, data))
     if not parser.is_complete:
@@ -36,63 +39,71 @@ async def read_form(visit: Visit, file: IO[bytes]) -> str:
 
 
 class FormParser:
-    """Incremental parser for `multipart/form-data` as browsers send it."""
+    """Collects the parts that python-multipart finds: a few short fields, and one file."""
 
     def __init__(self, boundary: bytes, file: IO[bytes]) -> None:
         self.fields: dict[str, bytearray] = {}
         self.file_name: str | None = None
         self.is_complete = False
-        self._delimiter = b"\r\n--" + boundary
         self._file = file
-        self._unread = b"\r\n"  # The first delimiter has no line break of its own.
-        self._in_headers = False
-        self._field: bytearray | None = bytearray()
+        self._header_name = bytearray()
+        self._header_value = bytearray()
+        self._disposition = b""
+        self._field: bytearray | None = None
         """The value of the current field, or None while the file is being read."""
+        self._parser = MultipartParser(
+            boundary,
+            {
+                "on_header_field": partial(_append, self._header_name),
+                "on_header_value": partial(_append, self._header_value),
+                "on_header_end": self._end_header,
+                "on_headers_finished": self._start_part,
+                "on_part_data": self._store,
+                "on_end": self._end,
+            },
+        )
 
     def feed(self, data: bytes) -> None:
         """Parse the next bytes of the body. Raises RequestError, or OSError from the file."""
-        self._unread += data
-        while not self.is_complete:
-            if not (self._read_headers() if self._in_headers else self._read_content()):
-                return
-            self._in_headers = not self._in_headers
-        self._unread = b""
+        try:
+            self._parser.write(data)
+        except FormParserError:
+            raise _invalid() from None
 
-    def _read_content(self) -> bool:
-        """Store the content up to the next delimiter, and return whether it was reached."""
-        content, found, rest = self._unread.partition(self._delimiter)
-        if not found:  # The last bytes may be the start of a delimiter.
-            content, rest = content[: -len(self._delimiter)], content[-len(self._delimiter) :]
-        self._unread = rest
-        if self._field is None:
-            self._file.write(content)
-        elif len(self._field) + len(content) > _TEXT_BYTES_MAX:
-            raise _invalid()
-        else:
-            self._field += content
-        return bool(found)
+    def _end_header(self) -> None:
+        if self._header_name.lower() == b"content-disposition":
+            self._disposition = bytes(self._header_value)
+        self._header_name.clear()
+        self._header_value.clear()
 
-    def _read_headers(self) -> bool:
-        """Start the next part, and return whether its headers have arrived."""
-        if self._unread.startswith(b"--"):
-            self.is_complete = True
-            return True
-        headers, found, rest = self._unread.partition(b"\r\n\r\n")
-        if len(headers) > _TEXT_BYTES_MAX:
+    def _start_part(self) -> None:
+        _, options = parse_options_header(self._disposition)
+        self._disposition = b""
+        name = options.get(b"name", b"").decode(errors="replace")
+        if not name or name in self.fields or len(self.fields) == _FIELDS_MAX:
             raise _invalid()
-        if not found:
-            return False
-        self._unread = rest
-        names = _NAMES.search(headers.decode(errors="replace"))
-        if names is None or names[1] in self.fields or len(self.fields) == _FIELDS_MAX:
-            raise _invalid()
-        if names[2] is None:
-            self._field = self.fields[names[1]] = bytearray()
+        if b"filename" not in options:
+            self._field = self.fields[name] = bytearray()
         elif self.file_name is None:
-            self._field, self.file_name = None, names[2].replace("%22", '"')
+            self._field = None
+            self.file_name = options[b"filename"].decode(errors="replace").replace("%22", '"')
         else:
             raise _invalid()
-        return True
+
+    def _store(self, data: bytes, start: int, end: int) -> None:
+        if self._field is None:
+            self._file.write(data[start:end])
+        else:
+            _append(self._field, data, start, end)
+
+    def _end(self) -> None:
+        self.is_complete = True
+
+
+def _append(text: bytearray, data: bytes, start: int, end: int) -> None:
+    text += data[start:end]
+    if len(text) > _TEXT_BYTES_MAX:
+        raise _invalid()
 
 
 def _invalid() -> RequestError:

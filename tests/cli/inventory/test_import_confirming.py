@@ -89,6 +89,16 @@ def test_chosen_location_is_not_assumed_for_the_next_file(shop, file, at_termina
     assert (unattended("--layout", str(layout)).status, on_hand(shop, "suola", "Vaasa")) == (0, 6)
 
 
+def test_question_about_the_encoding_is_answered_once(shop, file, unattended):
+    file.write_text("sku,on_hand\nСиняя кружка,4\n", "cp1251")
+    assert (asked := unattended("--remember", "erp", "--dry-run", "--json")).status != 0
+    assert "--encoding cp1251" in str(asked.json)
+    assert unattended("--remember", "erp", "--encoding", "cp1251").status == 0
+    file.write_text("sku,on_hand\nЯн,5\n", "cp1251")
+    assert unattended("--remember", "erp").status == 0
+    assert (on_hand(shop, "Синяя кружка"), on_hand(shop, "Ян")) == (4, 5)
+
+
 def test_remember_keeps_the_encoding_and_the_decimal_mark(shop, file, unattended):
     first = "--encoding", "koi8-r", "--decimal", ",", "--map", "Что=sku", "--map", "Есть=on_hand"
     for thousands, options in (1, first), (2, ()):

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import sys
 from collections.abc import Iterator
 from datetime import datetime
 from pathlib import Path
@@ -95,11 +94,8 @@ def test_amazon_orders_with_an_asin_are_sold(shop: InventoryStore, path: Path) -
     assert shop.available("PEN") == 7
 
 
-@pytest.mark.parametrize("name", ["Čokoláda", "Ręcznik", "Łopata", "Talíř příbor"])
-def test_central_european_text_is_asked_about_without_chardet(
-    shop: InventoryStore, path: Path, name: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setitem(sys.modules, "chardet", None)
+@pytest.mark.parametrize("name", ["Čokoláda", "Ręcznik", "Łyżka", "Talíř příbor"])
+def test_central_european_text_is_asked_about(shop: InventoryStore, path: Path, name: str) -> None:
     path.write_text(f"sku,name\nPEN,{name}\n", "cp1250")
     with pytest.raises(AnswerNeeded, match="encoding"):
         shop.import_file(path, kind="items")
@@ -124,11 +120,17 @@ def test_workbook_time_just_after_midnight(shop: InventoryStore, tmp_path: Path)
 RUSSIAN = "Синяя кружка для чая и большая белая тарелка из прочного стекла"
 
 
-@pytest.mark.parametrize("encoding", ["cp1251", "koi8_r"])
-def test_guess_of_chardet_is_reported(shop: InventoryStore, path: Path, encoding: str) -> None:
-    path.write_text(f"sku,name\nPEN,{RUSSIAN}\n", encoding)
-    assert f"read as {encoding}; check" in shop.import_file(path, kind="items").notes[0]
+def test_answer_about_the_encoding_is_saved_and_named(shop: InventoryStore, path: Path) -> None:
+    path.write_text(f"sku,name\nPEN,{RUSSIAN}\n", "cp1251")
+    with pytest.raises(AnswerNeeded) as caught:
+        shop.import_file(path, kind="items")
+    first = shop.import_file(path, kind="items", **caught.value.questions[0].answers[0].options)
     assert shop.get_item("PEN").name == RUSSIAN
+    path.write_text("sku,name\nPEN,Ян\n", "cp1251")
+    later = shop.import_file(path, kind="items", layout=first.layout)
+    assert shop.get_item("PEN").name == "Ян"
+    assert "read as cp1251; check" in first.notes[0]
+    assert "read as cp1251; check" in later.notes[0]
 
 
 def test_encoding_of_a_mixed_file_is_not_guessed(shop: InventoryStore, path: Path) -> None:
@@ -138,14 +140,11 @@ def test_encoding_of_a_mixed_file_is_not_guessed(shop: InventoryStore, path: Pat
 
 
 @pytest.mark.parametrize("line", ["Cană,main", "PEN,Győr"])
-def test_misread_name_gets_no_stock(
-    shop: InventoryStore, path: Path, line: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setitem(sys.modules, "chardet", None)
+def test_misread_name_gets_no_stock(shop: InventoryStore, path: Path, line: str) -> None:
     shop.put_item("Cană")
     shop.put_location("Győr")
     path.write_text(f"sku,location,on_hand\n{line},3\n", "cp1250")
-    assert "did you mean" in shop.import_file(path, kind="set").errors[0].message
+    assert "did you mean" in shop.import_file(path, kind="set", encoding="cp1252").errors[0].message
     assert [level.on_hand for level in shop.iter_levels()] == [9]
 
 
@@ -175,16 +174,18 @@ def test_encoding_applies_to_excel_95(shop: InventoryStore, path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_shift_jis_covers_windows_characters_in_excel_95(shop: InventoryStore, path: Path) -> None:
+def test_windows_code_page_is_offered_for_excel_95(shop: InventoryStore, path: Path) -> None:
     path.write_bytes(excel_95(["sku", "on_hand"], ["茶碗①", "3"], encoding="cp932"))
-    shop.import_file(path, kind="set", encoding="shift_jis")
+    with pytest.raises(AnswerNeeded, match="encoding='cp932'"):
+        shop.import_file(path, kind="set", encoding="shift_jis")
+    shop.import_file(path, kind="set", encoding="cp932")
     assert shop.available("茶碗①") == 3
 
 
 @pytest.mark.slow
 def test_guessed_encoding_of_excel_95_is_reported(shop: InventoryStore, path: Path) -> None:
-    path.write_bytes(excel_95(["sku", "name"], ["PEN", RUSSIAN]))
-    assert "read as cp1251" in shop.import_file(path, kind="items").notes[0]
+    path.write_bytes(excel_95(["sku", "name"], ["PEN", "Große Tasse"], encoding="cp1252"))
+    assert "read as Windows-1252" in shop.import_file(path, kind="items").notes[0]
 
 
 @pytest.mark.parametrize(

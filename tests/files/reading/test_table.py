@@ -52,7 +52,7 @@ FORMS: dict[str, bytes | str] = {
     "commas": PLAIN.replace("\n", ",,,\n"),
     "no newline": PLAIN.rstrip(),
     "spaces": PLAIN.replace(",", ", ").replace("Käse, ", "Käse,"),
-    "trailing spaces": PLAIN.replace("85123A", "85123A ").replace('alt"', 'alt" '),
+    "trailing spaces": PLAIN.replace("85123A", "85123A "),
     "empty rows": PLAIN + "\n,,\n\n",
     "headings on each page": PLAIN + "sku,quantity\n",
 }
@@ -94,7 +94,8 @@ def test_multiline_cell_keeps_line_numbers_correct(tmp_path: Path) -> None:
     ("row", "message"),
     [
         ("B,1,2,3", "has 4 cells, but there are only 2 headings"),
-        ('"B,1', "quotation marks in this line do not match"),
+        ('"B" ,1', "starts with a quotation mark, but does not end at the next one"),
+        ('"Retro" mug,1', "starts with a quotation mark, but does not end at the next one"),
     ],
 )
 def test_malformed_row_does_not_affect_other_rows(tmp_path: Path, row: str, message: str) -> None:
@@ -103,17 +104,48 @@ def test_malformed_row_does_not_affect_other_rows(tmp_path: Path, row: str, mess
     assert [each.line for each in rows if not each.problem] == [2, *range(4, 305)]
 
 
-def test_stray_quotes_in_a_csv_field_are_kept_as_text(tmp_path: Path) -> None:
-    rows = read(tmp_path / "t.csv", 'sku,note,quantity\nA,15" screen,1\nB,"Retro" mug,2\n')
-    assert [row.values["note"] for row in rows] == ['15" screen', '"Retro" mug']
+def test_inch_marks_are_kept_as_text(tmp_path: Path) -> None:
+    rows = read(tmp_path / "t.csv", 'sku,note,quantity\nA,15" screen,1\nB,pipe 2",2\nC,"3"" x",3\n')
+    assert [row.values["note"] for row in rows] == ['15" screen', 'pipe 2"', '3" x']
+    assert problems(rows) == {}
 
 
-def test_csv_rows_between_two_stray_quotes_are_not_merged(tmp_path: Path) -> None:
-    rows = read(tmp_path / "t.csv", 'sku,note,quantity\nA,"5 pipe,1\nB,x,2\nC,6" pipe,3\nD,,4\n')
-    assert list(problems(rows)) == [2]
-    rows = read(tmp_path / "t.csv", 'sku,note,quantity\nA,"5 pipe,1\nB,x,2\nC,6",3\nD,,4\n')
-    assert list(problems(rows)) == [2, 3, 4]
-    assert "in lines 2 and 4" in problems(rows)[3]
+SWALLOWED = {
+    "closed in a cell": ('A,"5 pipe,1\nB,x,2\nC,6" pipe,3\n', [2, 3, 4]),
+    "closed at the end of a cell": ('A,"5 pipe,1\nB,x,2\nC,6",3\n', [2, 3, 4]),
+    "two lines": ('A,"5 pipe,1\nB,x",2\n', [2, 3]),
+    "around uneven lines": ('A,"5 pipe,1\n\nAisle 2\nB,x,y,2\nC,6",3\n', [2, 4, 5, 6]),
+    "short rows": ('"A,1\nB,2\nC",3\n', [2, 3, 4]),
+    "no numbers": ('A,"x,\n\nB,y,\nAisle\nC,z",\n', [2, 4, 5, 6]),
+    "far apart": ('A,"x,1\n' + "B,x,2\n" * 30_000 + 'C,6",3\n', list(range(2, 30_004))),
+}
+
+
+@pytest.mark.parametrize("headings", ["sku,note,quantity", '"sku","note","quantity"'])
+@pytest.mark.parametrize(("text", "lines"), SWALLOWED.values(), ids=SWALLOWED)
+def test_csv_rows_between_two_stray_quotes_are_rejected(
+    tmp_path: Path, headings: str, text: str, lines: list[int]
+) -> None:
+    rows = read(tmp_path / "t.csv", f"{headings}\n{text}D,,4\n")
+    assert list(problems(rows)) == lines
+    assert f"mark in line 2 turns the text up to line {lines[-1]} into" in problems(rows)[2]
+    assert rows[-1].values == {"sku": "D", "quantity": "4"}
+
+
+def test_stray_quote_in_the_headings_does_not_swallow_rows(tmp_path: Path) -> None:
+    rows = read(tmp_path / "t.csv", 'sku,quantity,"note\nA,1,x\nB,2,6"\nC,3,y\n')
+    assert list(problems(rows)) == [2, 3]
+
+
+def test_unclosed_quote_rejects_every_line_that_it_covers(tmp_path: Path) -> None:
+    rows = read(tmp_path / "t.csv", 'sku,quantity\nA,1\n"B,1\nC,3\n')
+    assert (len(rows), list(problems(rows))) == (3, [3, 4])
+
+
+@pytest.mark.parametrize("note", ["red, big\nblue, small", "Sizes\n10\n20", "a, b\nc\nd, e"])
+def test_description_with_separators_is_one_cell(tmp_path: Path, note: str) -> None:
+    rows = read(tmp_path / "t.csv", f'sku,note,quantity\nA,"{note}",1\n')
+    assert rows == [Row(2, {"sku": "A", "note": note, "quantity": "1"})]
 
 
 def test_column_without_heading_is_reported_unless_it_holds_row_numbers(tmp_path: Path) -> None:
@@ -142,7 +174,6 @@ def test_column_without_heading_is_reported_unless_it_holds_row_numbers(tmp_path
         ("<html><table><tr><td>sku</td></tr></table></html>", "contains a web page or XML"),
         ("sku,quantity\nZażółć gęślą jaźń,1\n".encode("cp1250"), "encoding='cp1250'"),
         ("sku,quantity\nПривет,1\n".encode("cp1251"), "encoding='cp1251'"),
-        ("sku,quantity\ncafé,1\n".encode("cp850"), "encoding='cp850'"),
         ("sku,quantity\nKäse,1\n".encode() + "Käse,1".encode("cp1252"), "not valid UTF-8"),
     ],
 )
@@ -208,12 +239,20 @@ def test_large_json_array_is_streamed(tmp_path: Path) -> None:
     assert rows[-1].line == 1_000
 
 
-def test_invalid_array_element_does_not_affect_the_others(tmp_path: Path) -> None:
-    data = '[{"sku": "A"}, {"sku": "B", oops}, {"sku": "C"}, 5, {"sku": "D"}]'
-    data = data.replace('"}', '", "quantity": 1}')
+def test_array_element_that_is_no_row_does_not_affect_the_others(tmp_path: Path) -> None:
+    data = '[{"sku": "A", "quantity": 1.5}, 5, {"sku": "B", "sku": "C"}]'
     rows = read(tmp_path / "t.json", data)
-    assert problems(rows) == {2: "invalid JSON", 4: "expected a JSON object"}
-    assert [row.values.get("sku") for row in rows] == ["A", None, "C", None, "D"]
+    assert rows[0] == Row(1, {"sku": "A", "quantity": 1.5})
+    assert problems(rows) == {
+        2: "expected a JSON object",
+        3: "this object has a duplicate key; remove one of them",
+    }
+
+
+@pytest.mark.parametrize("fault", ["oops", "NaN", r'"\udc00"', "1" * 5_000], ids=len)
+def test_syntax_error_rejects_a_json_document(tmp_path: Path, fault: str) -> None:
+    with pytest.raises(InvalidRequest, match="not valid JSON"):
+        read(tmp_path / "t.json", f'[{{"sku": "A", "quantity": {fault}}}]')
 
 
 def test_json_array_may_be_wrapped_in_an_object(tmp_path: Path) -> None:
