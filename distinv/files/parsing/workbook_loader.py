@@ -217,6 +217,7 @@ def _rows(sheet: Any, marks: Marks, *, is_export: bool) -> Iterator[SheetRow]:
         if row not in marks.unreadable and values.count("") == len(values):
             continue
         cells = [shared(value) if type(value) is str else _cell(value) for value in values]
+        marker.add_leading_zeros(row, cells)
         marker.mark_unreadable(row, cells)
         is_merged = marker.mark_merged(row, cells)
         is_marked = is_merged or UnreadableCell in map(type, cells) or not ERRORS.isdisjoint(cells)
@@ -250,6 +251,14 @@ class _RowMarker:
         self._merges: list[_OpenMerge] = []
         self._hidden = sorted(marks.hidden, key=lambda rows: -rows.start)
         """The ranges of hidden rows that have not been passed, with the next one last."""
+
+    def add_leading_zeros(self, row: int, cells: list[Any]) -> None:
+        """Replace a whole number that the sheet shows with leading zeros by that text."""
+        for column, digits in self._marks.digits.get(row, {}).items():
+            index = column - self._first_column
+            number = cells[index] if 0 <= index < len(cells) else None
+            if type(number) is int and 0 <= number < 10 ** (digits - 1):
+                cells[index] = str(number).zfill(digits)
 
     def mark_unreadable(self, row: int, cells: list[Any]) -> None:
         """Put errors and uncalculated formulas in the cells that calamine has left empty."""

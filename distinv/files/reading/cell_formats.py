@@ -122,6 +122,8 @@ _NUMBER = re.compile(
 
 The possessive quantifiers prevent slow backtracking on long runs of spaces.
 """
+_MISTYPED_DIGITS = re.compile(r"[OoI]+\.?")
+"""Matches letters that resemble digits, as in `3O`, and would otherwise pass for a unit."""
 _PRICE = re.compile(r"[\s€$£]*+\d{1,6}(?:[.,' ]\d{3}){0,3}([.,])\d\d[\s€$£]*+")
 _GROUPED = re.compile(r"\d*|(\d{1,3}\D)+\d{3}")
 """Matches digits with valid thousands separators, as in `1 250`, `1'250` and `1,25,000`."""
@@ -253,7 +255,7 @@ class NumberFormat:
             whole, _, fraction = text[1:].partition(".")
             return ParsedNumber(int(whole + fraction), len(fraction))
         number = _NUMBER.fullmatch(text.strip())
-        if number is None:
+        if number is None or _MISTYPED_DIGITS.fullmatch(number["unit"] or ""):
             raise _not_a_number(text)
         sign = _sign_of(number, text)
         whole = number["body"]

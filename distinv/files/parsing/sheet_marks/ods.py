@@ -13,8 +13,15 @@ from distinv.files.parsing.marked_cells import UNSAVED_FORMULA, UnreadableCell, 
 from distinv.files.parsing.sheet_marks.marks import Marks, MergedArea
 from distinv.files.parsing.sheet_marks.markup import Attributes, parse
 
-_SIGNS = (rb'formula="[^"]*+"(?! office:value-type)', b'"error"', b"-spanned", b"visibility")
+_SIGNS = (
+    rb'formula="[^"]*+"(?! office:value-type)',
+    b'"error"',
+    b"-spanned",
+    b"visibility",
+    rb'"float"[^<>]*+>\s*+<text:p>0\d',
+)
 """A workbook that matches none of these has no marks. Searching is faster than parsing."""
+_LEADING_ZEROS = re.compile(r"0\d{1,29}")
 _CELL_TAGS = ("table:table-cell", "table:covered-table-cell")
 
 
@@ -61,7 +68,7 @@ class _ContentHandler:
             self._rows = range(0)
 
     def end(self, tag: str) -> None:
-        """Record a finished cell that is merged or unreadable, wherever it is repeated."""
+        """Record a finished cell that is merged, padded or unreadable, wherever it is repeated."""
         if tag not in _CELL_TAGS:
             return
         height = int(self._cell.get("table:number-rows-spanned", 1))
@@ -70,6 +77,10 @@ class _ContentHandler:
             for row, column in product(self._rows, self._columns):
                 area = MergedArea(row, row + height - 1, column, column + width - 1)
                 self._marks.add_merged(area)
+        shown = "".join(self.texts).strip()
+        if "office:value" in self._cell and _LEADING_ZEROS.fullmatch(shown):
+            for row, column in product(self._rows, self._columns):
+                self._marks.digits[row][column] = len(shown)
         if mark := self._unreadable_mark():
             for row, column in product(self._rows, self._columns):
                 self._marks.unreadable[row][column] = mark

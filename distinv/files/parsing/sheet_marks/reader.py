@@ -27,7 +27,8 @@ def marks_reader(file: IO[bytes], sheets: Sequence[str]) -> Callable[[str], Mark
         file.seek(0)
         stream = xls.workbook_stream(file.read())
         offsets = dict(zip(sheets, xls.sheet_offsets(stream)))
-        return lambda name: xls.sheet_marks(stream, offsets[name])
+        padded = xls.padded_styles(stream)
+        return lambda name: xls.sheet_marks(stream, offsets[name], padded)
     archive = _Archive(file)
     if archive.has("content.xml"):
         marks = ods.marks_by_sheet(archive.read("content.xml"))
@@ -46,12 +47,19 @@ def _excel_reader(archive: _Archive) -> Callable[[str], Marks]:
     is_binary = book_path.endswith(".bin")
     relationships = xlsb.relationships(book) if is_binary else xlsx.relationships(book)
     is_stale = not is_binary and xlsx.needs_recalculation(book)
+    styles_path = posixpath.join(
+        posixpath.dirname(book_path), "styles.bin" if is_binary else "styles.xml"
+    )
+    padded = {}
+    if archive.has(styles_path):
+        styles = archive.read(styles_path)
+        padded = xlsb.padded_styles(styles) if is_binary else xlsx.padded_styles(styles)
 
     def marks_of(name: str) -> Marks:
         sheet = archive.read(paths[relationships[name]])
         if is_binary:
-            return xlsb.sheet_marks(sheet)
-        return xlsx.sheet_marks(sheet, is_stale=is_stale)
+            return xlsb.sheet_marks(sheet, padded)
+        return xlsx.sheet_marks(sheet, padded, is_stale=is_stale)
 
     return marks_of
 

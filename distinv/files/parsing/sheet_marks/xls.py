@@ -5,19 +5,23 @@ Calamine, which reads the values, does not report these. Rows and columns count 
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from struct import iter_unpack, unpack_from
 from typing import NamedTuple
 
-from distinv.files.parsing.sheet_marks.marks import Marks, MergedArea
+from distinv.files.parsing.sheet_marks.marks import Marks, MergedArea, digits_by_style
 
 # Record types, with their names in the specification MS-XLS.
 _FORMULA = 0x06
 _END_OF_PART = 0x0A  # EOF
 _SHEET = 0x85  # BoundSheet8
+_ADJACENT_NUMBERS = 0xBD  # MulRk
+_STYLE = 0xE0  # XF
 _MERGED_CELLS = 0xE5  # MergeCells
 _BOOLEAN_OR_ERROR = 0x205  # BoolErr
 _ROW = 0x208
+_NUMBERS = (0x203, 0x27E, _FORMULA)  # Number and RK
+_FORMAT = 0x41E
 _START_OF_PART = 0x809  # BOF
 
 _ROW_IS_HIDDEN = 0x20
@@ -42,7 +46,23 @@ def sheet_offsets(stream: bytes) -> Iterator[int]:
             yield unpack_from("<I", stream, offset)[0]
 
 
-def sheet_marks(stream: bytes, start: int) -> Marks:
+def padded_styles(stream: bytes) -> dict[int, int]:
+    """Return `digits_by_style` for the workbook. The formats of Excel 95 are not understood."""
+    formats = {}
+    styles: list[int] = []
+    for kind, offset in _records(stream, 0):
+        if kind == _FORMAT:
+            format_id, length, is_wide = unpack_from("<HH?", stream, offset)
+            code = stream[offset + 5 : offset + 5 + 2 * length]
+            formats[format_id] = code.decode("utf-16-le" if is_wide else "ascii", "replace")[
+                :length
+            ]
+        elif kind == _STYLE:
+            styles += unpack_from("<2xH", stream, offset)
+    return digits_by_style(styles, formats)
+
+
+def sheet_marks(stream: bytes, start: int, padded: Mapping[int, int]) -> Marks:
     """Return the marks of the sheet whose records begin at `start`."""
     marks = Marks()
     for kind, offset in _records(stream, start):
@@ -63,7 +83,23 @@ def sheet_marks(stream: bytes, start: int) -> Marks:
             areas = stream[offset + 2 : offset + 2 + 8 * count]
             for edges in iter_unpack("<4H", areas):
                 marks.add_merged(MergedArea(*edges))
+    if padded:
+        for row, column, style in _number_cells(stream, start):
+            if style in padded:
+                marks.digits[row][column] = padded[style]
     return marks
+
+
+def _number_cells(stream: bytes, start: int) -> Iterator[tuple[int, ...]]:
+    """Yield the row, the column and the style of each number in a sheet."""
+    for kind, offset in _records(stream, start):
+        if kind in _NUMBERS:
+            yield unpack_from("<3H", stream, offset)
+        elif kind == _ADJACENT_NUMBERS:
+            size, row, first_column = unpack_from("<3H", stream, offset - 2)
+            cells = iter_unpack("<H4x", stream[offset + 4 : offset + size - 2])
+            for column, (style,) in enumerate(cells, first_column):
+                yield row, column, style
 
 
 def _records(stream: bytes, offset: int) -> Iterator[tuple[int, int]]:

@@ -5,17 +5,21 @@ Calamine, which reads the values, does not report these. Rows and columns count 
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from struct import unpack_from
 
-from distinv.files.parsing.sheet_marks.marks import Marks, MergedArea
+from distinv.files.parsing.sheet_marks.marks import Marks, MergedArea, digits_by_style
 
 # Record types, with their names in the specification MS-XLSB.
 _ROW = 0  # BrtRowHdr
 _ERROR = 3  # BrtCellError
 _FORMULA_ERROR = 11  # BrtFmlaError
+_NUMBERS = (2, 5, 9)  # BrtCellRk, BrtCellReal and BrtFmlaNum
+_FORMAT = 44  # BrtFmt
+_STYLE = 47  # BrtXF
 _SHEET = 156  # BrtBundleSh
 _MERGED_CELL = 176  # BrtMergeCell
+_CELL_STYLES = 617  # BrtBeginCellXFs
 
 _ROW_IS_HIDDEN = 0x10
 
@@ -32,7 +36,22 @@ def relationships(book: bytes) -> dict[str, str]:
     return found
 
 
-def sheet_marks(data: bytes) -> Marks:
+def padded_styles(data: bytes) -> dict[int, int]:
+    """Return `digits_by_style` for the styles part."""
+    formats = {}
+    styles: list[int] = []
+    for kind, offset in _records(data):
+        if kind == _FORMAT:
+            (format_id,) = unpack_from("<H", data, offset)
+            formats[format_id], _ = _string(data, offset + 2)
+        elif kind == _CELL_STYLES:
+            styles.clear()  # The earlier ones are templates, to which no cell refers.
+        elif kind == _STYLE:
+            styles += unpack_from("<2xH", data, offset)
+    return digits_by_style(styles, formats)
+
+
+def sheet_marks(data: bytes, padded: Mapping[int, int]) -> Marks:
     """Return the marks of a sheet. A cell belongs to the row whose record came last."""
     marks = Marks()
     row = 0
@@ -44,6 +63,10 @@ def sheet_marks(data: bytes) -> Marks:
         elif kind in (_ERROR, _FORMULA_ERROR):
             column, code = unpack_from("<I4xB", data, offset)
             marks.add_error(row, column, code)
+        elif kind in _NUMBERS and padded:
+            column, style = unpack_from("<IH", data, offset)
+            if style in padded:
+                marks.digits[row][column] = padded[style]
         elif kind == _MERGED_CELL:
             marks.add_merged(MergedArea(*unpack_from("<4I", data, offset)))
     return marks

@@ -6,13 +6,17 @@ Calamine, which reads the values, does not report these. Rows and columns count 
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 
 from distinv.files.parsing.marked_cells import UNSAVED_FORMULA, error_cell
-from distinv.files.parsing.sheet_marks.marks import Marks, MergedArea
+from distinv.files.parsing.sheet_marks.marks import Marks, MergedArea, digits_by_style
 from distinv.files.parsing.sheet_marks.markup import Attributes, elements, local_name, parse
 
 _TRUE = ("1", "true")
 _MERGED = re.compile(rb"""mergeCell\s++ref=["']([$\w]++):([$\w]++)""")
+_STYLED_CELL = re.compile(
+    rb"""[<:]c(?=[^<>]*?\ss=["'](?P<style>\d++))[^<>]*?\sr=["'](?P<reference>[A-Z]++\d++)"""
+)
 _ERROR_TYPE = "e"
 _TEXT_TYPES = ("str", "inlineStr")
 
@@ -27,7 +31,25 @@ def needs_recalculation(book: bytes) -> bool:
     return any(settings.get("fullCalcOnLoad") in _TRUE for settings in elements(book, "calcPr"))
 
 
-def sheet_marks(xml: bytes, *, is_stale: bool) -> Marks:
+def padded_styles(xml: bytes) -> dict[int, int]:
+    """Return `digits_by_style` for the styles part."""
+    formats: dict[int, str] = {}
+    styles: list[int] = []
+
+    def start(tag: str, attributes: Attributes) -> None:
+        if local_name(tag) == "numFmt":
+            # A conditional format comes later, and may use the same id.
+            formats.setdefault(int(attributes.get("numFmtId", 0)), attributes.get("formatCode", ""))
+        elif local_name(tag) == "cellXfs":
+            styles.clear()  # The earlier ones are templates, to which no cell refers.
+        elif local_name(tag) == "xf":
+            styles.append(int(attributes.get("numFmtId", 0)))
+
+    parse(xml, start)
+    return digits_by_style(styles, formats)
+
+
+def sheet_marks(xml: bytes, padded: Mapping[int, int], *, is_stale: bool) -> Marks:
     """Return the marks of a sheet. `is_stale` is the result of `needs_recalculation`."""
     marks = Marks()
     end_of_cells = max(0, xml.rfind(b"sheetData"))  # The merged cells are listed after this.
@@ -35,6 +57,11 @@ def sheet_marks(xml: bytes, *, is_stale: bool) -> Marks:
         first_row, first_column = _position(top_left.decode())
         last_row, last_column = _position(bottom_right.decode())
         marks.add_merged(MergedArea(first_row, last_row, first_column, last_column))
+    if padded:
+        for cell in _STYLED_CELL.finditer(xml):
+            if digits := padded.get(int(cell["style"])):
+                row, column = _position(cell["reference"].decode())
+                marks.digits[row][column] = digits
     if not _may_have_marks(xml, is_stale=is_stale):
         return marks
     handler = _SheetHandler(marks)
