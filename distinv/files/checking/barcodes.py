@@ -11,6 +11,7 @@ from typing import Any
 
 from distinv._util.messages import Message
 from distinv.errors import InvalidRequest
+from distinv.files.checking.named_items import NEW_SKU
 from distinv.files.parsing.marked_cells import ERRORS
 from distinv.files.reading.cell_formats import clean, describe_damage, is_blank
 from distinv.files.words import words_for
@@ -123,7 +124,8 @@ class CodeLookup:
         """Search a part of the catalog for the codes, and learn how the shop uses barcodes."""
         for item in items:
             self._has_barcodes |= bool(item.barcodes)
-            self._has_gtin_skus |= bool(_GTIN.fullmatch(item.sku))
+            sku = str(item.attributes.get(NEW_SKU, item.sku))
+            self._has_gtin_skus |= bool(_GTIN.fullmatch(sku))
             for code in codes_of(item.sku, item.attributes, item.barcodes):
                 if code in self._spellings:
                     self._owners.setdefault(code, []).append(item.sku)

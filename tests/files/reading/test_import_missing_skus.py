@@ -182,6 +182,28 @@ def test_new_sku_is_found_like_a_barcode_and_outlasts_the_attributes_of_its_list
     assert shop.stock == {"Mug": 6}
 
 
+def test_shared_name_is_rejected_even_if_it_finds_an_item(shop):
+    shop.store.put_item("A", name="Mug")
+    text = STOCK + MUG.format("", 5) + "mug-2,Mug,,,,,depot,2\n"
+    assert [error.line for error in shop.load(text, **BY_NAME).errors] == [2, 3]
+
+
+def test_new_sku_does_not_take_an_item_that_the_list_has_too(shop):
+    shop.book(STOCK + MUG.format("", 5))
+    report = shop.load("sku,name,on_hand\nMug,Old mug,5\nM-1,Mug,2\n")
+    assert [error.line for error in report.errors] == [3]
+    assert "several products" in report.errors[0].message
+
+
+def test_new_sku_of_digits_is_no_barcode_to_later_lists(shop):
+    shop.book(STOCK + MUG.format("", 5))
+    text = STOCK + MUG.format("12345678", 6)
+    shop.book(text)
+    report = shop.book(text + "cup,Cup,,,,12345679,main,1\n")
+    assert shop.stock == {"Mug": 6, "12345679": 1}
+    assert not any("barcodes" in note for note in report.notes)
+
+
 def test_name_of_several_items_rejects_its_order(shop):
     shop.store.put_item("A", name="Mug")
     shop.store.put_item("B", name="Mug")
