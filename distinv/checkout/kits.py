@@ -9,6 +9,7 @@ from attrs import evolve
 
 from distinv.api import query_builders
 from distinv.api.backend import Backend
+from distinv.api.history.units import deleted_parts
 from distinv.api.kits import read_kits
 from distinv.checkout.baskets import Basket, skus_of, summed, unlocated, without
 from distinv.checkout.orders import Order
@@ -31,14 +32,17 @@ def possible_kits(lines: Basket, open_lines: Basket) -> list[str]:
     return sorted(skus_of(lines) - skus_of(open_lines))
 
 
-async def read_former_parts(backend: Backend, sku: str) -> set[str]:
-    """Return the parts of an ordinary item that was a kit while they moved."""
+async def read_former_parts(backend: Backend, sku: str, order: Order) -> set[str]:
+    """Return the parts that an ordinary item's SKU stood for while they moved."""
+    first_seq = min([row.version for row in order.reservations.values()], default=0)
     with suppress(InvalidRequest):  # A malformed SKU is refused when its line is booked.
         # A SKU sorts before all others that start with it.
         items, _ = await backend.query(query_builders.item_rows(sku, None, 1))
         for item in items:
             if item.sku == sku and item.part_set is not None:
                 return set(item.part_set.skus)
+            if item.sku == sku and item.version > first_seq:  # It may have replaced a kit.
+                return set(await deleted_parts(backend.cluster_of(sku), first_seq, sku))
     return set()
 
 

@@ -6,6 +6,8 @@ is new, but also because it was undone, is archived, or happened before the shop
 
 from __future__ import annotations
 
+from functools import partial
+
 from attrs import evolve
 from msgspec.structs import replace
 
@@ -83,7 +85,7 @@ async def without_former_kits(context: SettlementContext, parcels: list[Parcel])
         return parcels
     lines = contents_of(parcels)
     skus = possible_kits(lines, order.open_lines)
-    parts = await context.backend.run_each(read_former_parts, skus)
+    parts = await context.backend.run_each(partial(read_former_parts, order=order), skus)
     refused = [sku for sku, former in zip(skus, parts, strict=True) if former & unstated]
     if refused:
         error = ReservationClosed(

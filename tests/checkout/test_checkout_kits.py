@@ -5,7 +5,15 @@ from __future__ import annotations
 import pytest
 from support.checkout_shop import answer, archive, net
 
-from distinv import InsufficientStock, Line, OrderStatus, Rejected, ReservationClosed, UnknownItem
+from distinv import (
+    InsufficientStock,
+    Line,
+    OrderStatus,
+    Rejected,
+    ReservationClosed,
+    UnknownItem,
+    calls,
+)
 from distinv.api.backend import backend_of
 from distinv.sync import Checkout
 
@@ -209,11 +217,18 @@ def test_swapped_part_is_not_booked_for_an_order_that_has_left(
     assert net(store, sku="LAMP") == 0
 
 
-def test_former_kit_is_not_booked_for_an_order_that_has_shipped_its_parts(store, checkout):
+@pytest.mark.parametrize(
+    "ending",
+    [
+        [calls.put_item("CASE", components={})],
+        [calls.delete_item("CASE"), calls.put_item("CASE")],
+    ],
+)
+def test_former_kit_is_not_booked_for_an_order_that_has_shipped_its_parts(store, checkout, ending):
     basket = {"CASE": 1, "CAN": 2}
     checkout.reserve(1, basket)
     checkout.ship(1, basket)
-    store.put_item("CASE", components={})
+    store.execute(ending)
     store.receive({"CASE": 5})
     with pytest.raises(ReservationClosed, match="'CASE' is no longer a kit"):
         checkout.ship(1, basket)

@@ -22,7 +22,7 @@ _PUT_ITEM = frozenset([Kind.PUT_ITEM.value])
 
 def former_item(tables: Tables, sku: str, seq: int) -> ItemRow | None:
     """Return the unit and scale that an item had at `seq`, if a later written command changed
-    them or deleted the item. The row has a name only if that command deleted the item.
+    them or deleted the item. The row has a name and parts only if that command deleted the item.
     """
     retired = [(by_seq, key) for by_seq, key in tables.ledger.retired_units(sku) if by_seq > seq]
     if not retired:
@@ -39,7 +39,8 @@ def former_item(tables: Tables, sku: str, seq: int) -> ItemRow | None:
     unit, scale = measures.pop() if measures else _measure_before(tables, sku, first_seq)
     deleted = [item for kind, item in changes if kind == Kind.DELETE_ITEM]
     name = deleted[0].name if deleted else ""
-    return ItemRow(sku, name, unit, scale, {}, False, 0)
+    part_set = deleted[0].part_set if deleted else None
+    return ItemRow(sku, name, unit, scale, {}, False, 0, part_set=part_set)
 
 
 def _changes_of(sku: str, effects: Iterable[Effect]) -> list[tuple[int, ItemRow]]:

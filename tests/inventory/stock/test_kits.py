@@ -115,7 +115,7 @@ def test_kit_lines_are_validated_again_as_parts() -> None:
     with TillLog(lines_per_command=3) as log:
         log.stock(A=0, B=0)
         log.run(calls.put_item("SET", components={"A": 1, "B": 10**12}))
-        assert type(log.rejection(calls.receive({"SET": 10**12}))) is InvalidQuantity
+        assert type(log.rejection(calls.receive({"SET": 2}))) is InvalidQuantity
         assert type(log.rejection(calls.receive([("SET", 1), ("SET", 1)]))) is TooManyLines
         assert log.read(queries.available("A")) == 0
 
@@ -251,6 +251,12 @@ def test_parts_that_move_after_their_kit_has_ended_fix_nothing(
     shop.execute(DETOURS[detour])
     shop.receive({"CAN": 1})
     assert shop.put_item("CASE", components={"CUP": 24}).components == {"CUP": 24}
+
+
+def test_movement_in_the_command_that_defines_a_kit_fixes_its_parts(shop: CheckedStore) -> None:
+    shop.execute([calls.put_item("BOX", components={"CAN": 6}), calls.receive({"BOX": 1})])
+    with pytest.raises(Rejected, match=FIXED):
+        shop.put_item("BOX", components={"CUP": 6})
 
 
 def test_kit_cannot_gain_a_part_after_a_movement_at_a_deleted_location(shop: CheckedStore) -> None:
