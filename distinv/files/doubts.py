@@ -1,7 +1,4 @@
-"""A layout's record of which doubts and new columns a person has seen.
-
-Confirming a preview gives most doubts their last answer. For a recognized column, that answer would
-also end the checks that can stop a later file. Such a doubt is therefore only *acknowledged*.
+"""The kinds of doubt, and a layout's record of which new columns a person has seen.
 
 The records are entries of `Layout.decided` and `Layout.guessed`.
 """
@@ -16,9 +13,8 @@ from distinv.files.words import heading_of
 from distinv.layout import Layout
 from distinv.model import Question
 
-UNUSED_COLUMN = "unused_column"
 UNUSED_TIME = "unused_time"
-"""The kinds of doubt about a column whose checks continue after a confirmation."""
+"""The kind of doubt about a column of times whose checks continue after a confirmation."""
 UNUSED_NAMES = "unused_names"
 """The kind of doubt about a column that seems to name the items, or their variants."""
 UNUSED_BARCODES = "unused_barcodes"
@@ -34,14 +30,10 @@ REPEATED_SALES = "repeated_sales"
 ABOUT_LINES = (ALREADY_IN_STOCK, REPEATED_SALES)
 """The kinds of doubt that a confirmed layout does not answer for the next file."""
 
-_ABOUT_ITEMS = (UNUSED_NAMES, UNUSED_BARCODES, POSSIBLE_BARCODES)
+ABOUT_ITEMS = (UNUSED_NAMES, UNUSED_BARCODES, POSSIBLE_BARCODES)
+"""The kinds of doubt that cannot change a quantity, so that they need no answer."""
 _ACKNOWLEDGED = "acknowledged."
 _NEW = "new."
-
-
-def stays_checked(doubt: Question) -> bool:
-    """Return whether confirming a preview only acknowledges the doubt."""
-    return doubt.kind in (UNUSED_COLUMN, UNUSED_TIME, *ABOUT_LINES, *_ABOUT_ITEMS)
 
 
 def offers_restocking(doubt: Question) -> bool:
@@ -52,13 +44,6 @@ def offers_restocking(doubt: Question) -> bool:
 def is_remark(doubt: Question) -> bool:
     """Return whether a doubt about the stock offers no choice, and so only warns."""
     return doubt.kind == ALREADY_IN_STOCK and len(doubt.answers) == 1
-
-
-def subjects_of(doubt: Question) -> list[str]:
-    """Return a doubt's subject, and any other columns that its last answer ignores."""
-    roles = doubt.answers[-1].options.get("columns", {})
-    others = [label for label, role in roles.items() if not role and label != doubt.subject]
-    return [doubt.subject, *others]
 
 
 def acknowledgement_of(subject: str) -> str:

@@ -61,6 +61,11 @@ class Words:
         """Return whether the text has one of the words, whatever else it has."""
         return bool(self._pattern.search(_plain_words(text[:HEADING_CHARS])))
 
+    def first_in(self, text: str) -> str:
+        """Return the first of the words that the text has, in lower case, or else ""."""
+        found = self._pattern.search(_plain_words(text[:HEADING_CHARS]))
+        return found[0] if found else ""
+
     def others_in(self, text: str) -> list[str]:
         """Return the words of a text that are not among these."""
         return words_in(self._pattern.sub(" ", _plain_words(text[:HEADING_CHARS])))

@@ -11,7 +11,6 @@ from distinv.cli.files.column_table import ColumnTable
 from distinv.cli.files.report import show_preview
 from distinv.cli.output import say
 from distinv.errors import AnswerNeeded, InvalidRequest
-from distinv.files.doubts import stays_checked
 from distinv.files.questions import QUESTIONS_SHOWN, answer
 from distinv.files.reviewing.review import LayoutReview
 from distinv.import_report import ImportReport
@@ -98,9 +97,7 @@ class Dialog:
             self._attempt = _Attempt(report, report.questions, doubts=report.doubts)
 
     def _needs_answer(self) -> bool:
-        """Return whether the import has a doubt, or would stop at a question that has answers."""
-        if not all(map(stays_checked, self._attempt.doubts)):
-            return True  # The other doubts only warn, so that a script at a terminal never waits.
+        """Return whether the import would stop at a question that has answers."""
         if self._review.sheet_question:
             return True  # The person may be importing each sheet in turn.
         if self._attempt.report is not None and not self._blocking_lines():
@@ -167,8 +164,7 @@ class Dialog:
             for choice in question.answers:
                 code = f"a{len(self._offered) + 1}"
                 self._offered[code] = choice
-                is_default = question in self._attempt.doubts and choice is question.answers[-1]
-                say(f"  {code}: {choice.label}{' (default)' if is_default else ''}")
+                say(f"  {code}: {choice.label}")
 
     def _next_entry(self) -> str:
         """List what the person can enter now, and wait for it."""

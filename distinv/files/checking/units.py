@@ -35,22 +35,20 @@ class UnitConverter:
         """Set up the conversion for one file.
 
         If `in_units` is True, 25 means 25 kg. If it is False, 25 means 25 g. If it is None, the
-        unit is detected. A file with distinv's own headings defaults to the smallest unit.
+        unit is detected. An export defaults to the smallest unit.
         """
         self._table = table
         self._items = items
         self.scaled_items = {sku: item for sku, item in items.items() if item and item.scale}
         """The items that allow decimals."""
         self.in_units = in_units
-        self.defaults_to_smallest = table.is_plain and not table.is_unit_in_doubt
+        self.defaults_to_smallest = table.has_export_headings
         self.of_new_items: dict[str, str] = {}
         """The unit with which to create each new item, unless it is counted in pieces."""
         self.new_scaled_items: dict[str, ItemRow] = {}
         """The items to create with decimals."""
         self._offered_scale = 0
         """The scale that suits the fractions of all new items in a stock list."""
-        self._read_in_smallest: ItemRow | None = None
-        """The last item whose quantity was assumed to be in the smallest unit."""
 
     def plan_new_items(self, rows: Iterable[ImportRow]) -> None:
         """Give `new_item_scale` to the new items that have a fraction, or a unit such as kg."""
@@ -187,10 +185,9 @@ class UnitConverter:
             )
             raise self._wrong_unit(cause, is_in_column=not number.unit)
         in_units = True if stated_unit else self.in_units
-        if in_units is None and number.digits:  # Zero is the same in both units.
-            if not self.defaults_to_smallest or number.places:
-                raise _which_unit(row, item)
-            self._read_in_smallest = item
+        is_smallest = self.defaults_to_smallest and not number.places
+        if in_units is None and number.digits and not is_smallest:  # Zero is the same in both.
+            raise _which_unit(row, item)
         quantity = number.times(item.scale) if in_units else _as_whole(number)
         if quantity is None:
             raise InvalidQuantity(
@@ -203,20 +200,6 @@ class UnitConverter:
                 )
             )
         return quantity
-
-    @property
-    def note(self) -> str:
-        """A message that tells the user which unit the import assumed, or "" if it assumed none."""
-        item = self._read_in_smallest
-        if item is None:
-            return ""
-        return Message(
-            "quantities of items with decimals were read in the smallest unit: for {sku!r}, 1 "
-            "means {smallest}. To mean {unit}, write the unit after the number, as in '1 {unit}'",
-            sku=item.sku,
-            smallest=_smallest_unit(item),
-            unit=item.unit,
-        )
 
 
 def _is_same_unit(one: str, other: str) -> bool:

@@ -10,6 +10,8 @@ from collections.abc import Iterator
 from functools import cached_property, lru_cache
 
 from distinv._util.messages import Message
+from distinv.files.checking.names import creating
+from distinv.files.questions import asking
 from distinv.files.reading.cell_formats import folded
 from distinv.files.reading.row_reader import Row
 from distinv.files.reading.table import Table
@@ -60,11 +62,13 @@ class _VirtualLocations:
             return False
         if self._is_virtual(location):
             return True
-        self._warn_if_outside_warehouses(location)
+        self._ask_if_outside_warehouses(location)
         return False
 
-    def _warn_if_outside_warehouses(self, location: str) -> None:
-        """Warn of a bare `Samples` beside `WH/Stock`, or of `Partners/Leeds`. Both may be real."""
+    def _ask_if_outside_warehouses(self, location: str) -> None:
+        """Ask about a new `Samples` beside `WH/Stock`, or `Partners/Leeds`. Both may be real."""
+        if folded(location) in self._existing or self._table.options.create is not None:
+            return
         root, slash, _ = location.partition("/")
         if slash:
             is_suspect = _ROOT.occurs_in(heading_of(root))
@@ -72,13 +76,12 @@ class _VirtualLocations:
             is_suspect = self._table.layout.sku_format == "brackets" and self._has_paths
         if not is_suspect:
             return
-        note = Message(
+        text = Message(
             "{location!r:.60} may be a virtual location of Odoo; if its goods are not for sale, "
-            "make the location unsellable",
+            "first create it as an unsellable location",
             location=location,
         )
-        if note not in self._table.notes:
-            self._table.notes.append(note)
+        raise asking(creating(text))
 
     def _is_virtual(self, location: str) -> bool:
         """Judge a location by its path. Other programs may have a real `Scrap` or `Partners`."""

@@ -49,6 +49,8 @@ class CellRow(msgspec.Struct, frozen=True, gc=False):
     """Whether the cells must go through `marked_cells.settle`."""
     note: str = ""
     """A remark for the import report."""
+    hidden: bool = False
+    """Whether a workbook hides the row, or filters it out."""
 
 
 Rows: TypeAlias = Callable[[int, int], Iterator[CellRow]]

@@ -121,21 +121,12 @@ def _recoded(chunks: Sequence[bytes], encoding: str | None, guess: bool) -> Rows
 
 
 def _rows(chunks: Sequence[bytes], note: str, heading: int, width: int) -> Iterator[CellRow]:
-    """Yield a sheet's rows below line `heading`. With `chunks` and `note` bound, this is a `Rows`.
-
-    All hidden rows carry the same note, so that the report mentions them once.
-    """
-    hidden_note = ""
+    """Yield a sheet's rows below line `heading`. With `chunks` and `note` bound, it is a `Rows`."""
     for chunk in chunks:
         for line, cells, is_export, is_marked, is_hidden in pickle.loads(chunk):
             if line <= heading:
                 continue
-            if is_hidden and not hidden_note:
-                hidden_note = Message(
-                    "rows that are hidden or filtered out were read too (see line {line})",
-                    line=line,
-                )
-            yield CellRow(line, cells, "", is_export, is_marked, hidden_note if is_hidden else note)
+            yield CellRow(line, cells, "", is_export, is_marked, note, is_hidden)
 
 
 def _interpreter() -> str | None:

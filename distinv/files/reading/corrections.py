@@ -73,8 +73,8 @@ class Corrections:
         """The role of the column and the word, for each unknown word."""
         self._filled = {"status"}
         """The roles that have a word in some row. An entirely empty column raises no question."""
-        self._negative_words: set[str] = set()
-        """The directions of the lines that are negative in the file itself."""
+        self._has_negatives = False
+        """Whether a line is negative in the file itself."""
         self._negating_words: set[str] = set()
         """The directions of the lines whose positive quantities were made negative."""
         self._product_name = ""
@@ -166,14 +166,13 @@ class Corrections:
         if direction_cell == "" and is_total(str(values["sku"])):
             return Message("with a total")
         is_signed = is_negative(values[self._amount])
-        if is_signed and len(self._negative_words) < _DIRECTIONS_MAX:
-            self._negative_words.add(_word(direction_cell))
+        self._has_negatives |= is_signed
         statuses = values.pop("status", {})
         meanings = [self._status(label, cell) for label, cell in statuses.items()]
         if direction_cell is not None:
             meanings.append(self._direction(direction_cell, is_signed=is_signed))
         if "out" in meanings and not is_signed:
-            values[self._amount] = _negated(values[self._amount])
+            values[self._amount] = negated(values[self._amount])
             self._negating_words.add(_word(direction_cell))
         return _SKIPPED if "skip" in meanings else ""
 
@@ -241,17 +240,17 @@ class Corrections:
         self,
         heading_for: Callable[[str], str],
         mapped: Set[str],
-        doubts_signs: Callable[[Set[str], Set[str]], bool],
+        doubts_signs: Callable[[Set[str]], bool],
     ) -> list[Question]:
         """Ask about mixed signs and unknown words.
 
-        `mapped` holds the roles that the user or a layout gave. `doubts_signs` weighs words that
-        turned a sign against those of negative lines, since a person may have settled them.
+        `mapped` holds the roles that the user or a layout gave. `doubts_signs` weighs the words
+        that turned a sign, since a person may have settled them.
         """
         questions = []
-        has_signs_and_words = bool(self._negative_words) and "direction" in self._filled
+        has_signs_and_words = self._has_negatives and "direction" in self._filled
         is_mixed = has_signs_and_words and bool(self._negating_words)
-        if is_mixed and doubts_signs(self._negating_words, self._negative_words):
+        if is_mixed and doubts_signs(self._negating_words):
             questions.append(_ask_about_mixed_signs(heading_for("direction")))
         if has_signs_and_words and "direction" not in mapped:
             # The signs already give the direction, so the words matter only if they disagree.
@@ -351,7 +350,7 @@ def _whole(value: object, what: Message) -> int:
     return number
 
 
-def _negated(quantity: Any) -> Any:
+def negated(quantity: Any) -> Any:
     """Return a cell with the opposite sign. An invalid cell stays invalid.
 
     Text gets a minus instead of being parsed, because the file's decimal mark is not yet known.

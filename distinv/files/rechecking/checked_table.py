@@ -19,7 +19,7 @@ from distinv.files.reading.corrections import SIGNED
 from distinv.files.reading.row_reader import Row, RowReader
 from distinv.files.reading.table import READERS_MAX
 from distinv.files.rechecking.headings import DESCRIPTIVE_ROLES, add_column, do_without, may_add
-from distinv.files.rechecking.ignored_columns import doubting_reader, undecided, weigh
+from distinv.files.rechecking.ignored_columns import doubting_reader, undecided
 from distinv.files.suggesting.headings import GROUPS, direction_of, matches
 from distinv.files.suggesting.roles_by_values import column_with_skus
 from distinv.files.suggesting.row_checks import NOTHING_SOLD
@@ -35,7 +35,7 @@ from distinv.model import Question
 class CheckedTable(WatchedTable):
     """A file that is imported by a layout."""
 
-    _doubting_readers: Callable[[RowReader], RowReader] = field(
+    _doubting_readers: Callable[..., RowReader] = field(
         factory=lambda: lru_cache(READERS_MAX)(doubting_reader)
     )
     _new_keys: dict[str, None] = field(factory=dict)
@@ -58,12 +58,8 @@ class CheckedTable(WatchedTable):
             return known
         return super()._direction_of(word)
 
-    def _doubts_signs(self, negated: Set[str], negative: Set[str]) -> bool:
-        """Return whether to ask about outgoing words on positive lines, in a file with signs.
-
-        A layout of release 0.4 may already hold the answer. It then gets a note instead, unless one
-        word has both signs, as a sale and its reversal do.
-        """
+    def _doubts_signs(self, negated: Set[str]) -> bool:
+        """Return whether to ask about outgoing words on positive lines, in a file with signs."""
         if any(map(self._is_guessed_direction, negated)):
             return True
         label = self.heading_for("direction")
@@ -72,16 +68,8 @@ class CheckedTable(WatchedTable):
         if is_chosen or not is_guessable:
             return False
         for word in sorted(negated):
-            if direction_of(word) != "out" or self.layout.is_decision(f"statuses.{word}"):
-                continue  # Only a person can have given this meaning.
-            if word in negative:
+            if direction_of(word) == "out" and not self.layout.is_decision(f"statuses.{word}"):
                 return True
-            note = Message(
-                "some quantities are negative, and the positive ones marked {word!r:.60} were "
-                "subtracted too",
-                word=word,
-            )
-            self.notes.append(note)
         return False
 
     def _is_guessed_direction(self, word: str) -> bool:
@@ -127,7 +115,7 @@ class CheckedTable(WatchedTable):
             self._has_skipped = True
 
     def _doubting(self, reader: RowReader) -> RowReader:
-        return self._doubting_readers(reader)
+        return self._doubting_readers(reader, is_handwritten=self.has_handwritten_layout)
 
     def _json_reader(self, keys: list[str]) -> RowReader:
         """Add the new keys that need no question to the layout, like the columns of a table."""
@@ -166,9 +154,7 @@ class CheckedTable(WatchedTable):
 
     def _finish(self, questions: Sequence[Question]) -> None:
         """Raise AnswerNeeded for the contradictions that are left after the last row."""
-        found = weigh(self._evidence, self)
-        self.doubts += self._evidence.merged(found.doubts)
-        super()._finish([*self._key_questions(), *found.questions, *questions])
+        super()._finish([*self._key_questions(), *self._evidence.questions(), *questions])
         if not self.options.guess and (new := self._new_columns_in_file()):
             raise asking(*[self._confirmation(label, self.layout.columns[label]) for label in new])
         # A layout may be meant to skip all the lines of some files.
@@ -246,11 +232,10 @@ class CheckedTable(WatchedTable):
     def _doubt_guessed_unit(self) -> None:
         """Drop `in_units` if it only comes from an earlier file's fractions, and may not apply.
 
-        Under distinv's own headings, 25 means 25 g without a layout, and would now mean 25 kg.
+        Files from any source have distinv's own headings, so this one may be in grams.
         """
         if self.is_plain and self.layout.is_guess("in_units"):
             self.layout = evolve(self.layout, in_units=None)
-            self.is_unit_in_doubt = not self.is_export
 
     def _completed_layout(self, in_units: bool | None) -> Layout:
         """Keep a doubtful unit in the layout until it is settled, so that later files ask too."""

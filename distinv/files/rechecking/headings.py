@@ -10,15 +10,15 @@ from attrs import evolve, frozen
 from distinv._util.messages import Message
 from distinv.errors import InvalidRequest
 from distinv.files.export.exporting import is_shortfall_column
-from distinv.files.migrations.unknown_origins import guess_would_read
 from distinv.files.parsing.cells import Rows
 from distinv.files.questions import answer, asking
 from distinv.files.reading.columns import Columns, labels_of, positions_of
 from distinv.files.reading.opening import HEADING_ROWS, check_one_sheet, headings_in
 from distinv.files.reading.table import Table
-from distinv.files.suggesting.columns import system_of
+from distinv.files.suggesting.columns import find_columns, system_of
 from distinv.files.suggesting.heading_row import is_unsplit
 from distinv.files.suggesting.headings import GROUPS, matches
+from distinv.files.suggesting.missing_columns import AS_UNNUMBERED_SALES
 from distinv.files.suggesting.topics import mentions, names_price, subject_of
 from distinv.files.words import heading_of
 from distinv.layout import IGNORE
@@ -133,6 +133,9 @@ def _ask_about_missing(label: str, new: Sequence[str], table: Table) -> Question
     ]
     if role not in table.wanted.needed:
         answers.append(do_without(label, table))
+    elif role == "reference":
+        options = AS_UNNUMBERED_SALES.added_to(do_without(label, table).options)
+        answers.append(answer(AS_UNNUMBERED_SALES.label, **options))
     return Question("missing_column", role, text, tuple(answers))
 
 
@@ -152,7 +155,7 @@ def may_add(label: str, table: Table) -> bool:
         return False
     if table.layout.repeated_lines == "add" and mentions(label, "topic_period"):
         return False  # The repeated lines may now be the same stock on several days.
-    if system_of(table.headings) and guess_would_read(label, table):
+    if system_of(table.headings) and _guess_would_read(label, table):
         return False
     roles = {*table.wanted.all, "quantity", "on_hand"}.difference(DESCRIPTIVE_ROLES)
     if heading_of(label) in map(heading_of, roles):
@@ -161,6 +164,17 @@ def may_add(label: str, table: Table) -> bool:
         return False
     # The later checks trust a chosen quantity, but the person chose it without seeing this one.
     return subject_of(label) not in ("shipped", "received", "counted", "recounted", "closing")
+
+
+def _guess_would_read(label: str, table: Table) -> bool:
+    """Return whether the heading alone earns a role."""
+    read = {label: role for label, role in table.layout.columns.items() if role != IGNORE}
+    chosen = Columns(table.headings, table.wanted).choose(read)
+    try:
+        guessed = find_columns(chosen, table.locations, create=False)
+    except InvalidRequest:
+        return False
+    return label not in map(guessed.label, guessed.unused)
 
 
 def add_column(label: str, table: Table) -> None:

@@ -53,11 +53,6 @@ def exact_match(path: Path, draft: LayoutDraft) -> Match:
     if not draft.unconfirmed and not layout.grouped:
         # Files from any source, including exports, have distinv's own headings.
         layout = evolve(layout, in_units=None, decimal=None)
-        if layout.new_item_scale:
-            # One source writes kilograms. As a guess, that makes the import ask about a bare 25.
-            decided = tuple(entry for entry in layout.decided if entry != "in_units")
-            guessed = {**layout.guessed, "in_units": True}
-            layout = evolve(layout, in_units=True, decided=decided, guessed=guessed)
     return Match(path=path, layout=layout, is_exact=True, doubt=_doubt_of_origin(layout, draft))
 
 

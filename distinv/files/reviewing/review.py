@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 from attrs import evolve, fields_dict
 
 from distinv.errors import AnswerNeeded, InvalidRequest
-from distinv.files.doubts import ABOUT_LINES, acknowledgement_of, stays_checked, subjects_of
+from distinv.files.doubts import UNUSED_TIME, acknowledgement_of
 from distinv.files.questions import asking
 from distinv.files.reading.options import ReadingOptions, overridden
 from distinv.files.reviewing.comparing import only_gained_unknown_columns, roles_in
@@ -45,20 +45,12 @@ def draft_of(file: Path, locations: Sequence[str], options: Mapping[str, Any]) -
 
 
 def confirmed(report: ImportReport) -> ImportReport:
-    """Return the report of a file that a person has accepted, with its doubts decided.
-
-    The last answer of a doubt changes no stock, so the file need not be read again.
-    """
+    """Return the report of a file that a person has accepted, and whose doubts they have seen."""
     assert report.layout is not None
     layout = report.layout
     for doubt in report.doubts:
-        if doubt.kind in ABOUT_LINES:
-            continue
-        if stays_checked(doubt):
-            layout = layout.with_decisions(map(acknowledgement_of, subjects_of(doubt)))
-            continue
-        answered = overridden(layout, ReadingOptions(**doubt.answers[-1].options), amount="")
-        layout = evolve(answered, scans=layout.scans)
+        if doubt.kind == UNUSED_TIME:
+            layout = layout.with_decisions([acknowledgement_of(doubt.subject)])
     return evolve(report, layout=layout, doubts=(), notes=notes_without(report.doubts, report))
 
 

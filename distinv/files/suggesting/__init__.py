@@ -10,9 +10,10 @@ The code uses these words:
 
 - A *layout* says how to read a file. A column's *role* is its meaning, such as the SKU or the
   quantity. An *ignored* column has no role.
-- A *question* stops the import until the user answers it. A *doubt* is only named in the report.
-- A heading's *subject* is a meaning that is recognized, although it is not a role. Only such a
-  heading lets an ignored column stop an import. A *topic* is a looser hint.
+- A *question* stops the import until the user answers it. A *doubt* is only named in the report,
+  because it concerns names or barcodes, and cannot change a quantity.
+- A heading's *subject* is a meaning that is recognized, although it is not a role. A *topic* is a
+  looser hint.
 - A *system* is a shop system whose export format is described in `systems.toml`.
 - A *place* is the name of a location in a heading, a title or a cell. A *title* is a text above the
   headings, and a *subheading* is one between the rows.

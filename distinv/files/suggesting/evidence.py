@@ -1,7 +1,7 @@
-"""Decide which of the ignored columns stop an import, and which are only reported.
+"""Decide which of the ignored columns stop an import with a question.
 
-A column stops the import only if its heading is recognized, and its values contradict what would be
-booked. Any other column that may matter is a doubt, which the report names.
+A column does so if its values could change what is booked. Under a recognized heading, such as
+`Shipped`, weaker evidence is enough than under an unknown one.
 
 This module summarizes the rows. The `*_doubts` modules hold the rules that judge the summaries.
 """
@@ -13,16 +13,15 @@ from collections.abc import Sequence
 from itertools import compress
 from typing import Any
 
-from attrs import Factory, define, evolve
+from attrs import Factory, define
 
-from distinv.files.doubts import UNUSED_COLUMN
 from distinv.files.reading.cell_formats import folded, is_blank, is_total, number_of
 from distinv.files.reading.columns import Columns
 from distinv.files.reading.corrections import is_negative
 from distinv.files.reading.row_reader import RowReader
 from distinv.files.reading.table import Table
 from distinv.files.suggesting import location_doubts, quantity_doubts, status_doubts
-from distinv.files.suggesting.columns import competition
+from distinv.files.suggesting.columns import competition, system_of
 from distinv.files.suggesting.downloads import is_download_column
 from distinv.files.suggesting.headings import matches
 from distinv.files.suggesting.statuses import meaning_of
@@ -33,15 +32,6 @@ from distinv.model import MAIN, Question
 
 CHUNK_ROWS = 1_000
 """Number of rows that are summarized together, which is much faster than one at a time."""
-
-
-@define
-class Findings:
-    """The verdict on the ignored columns."""
-
-    questions: list[Question] = Factory(list)
-    """The recognized contradictions, which stop the import."""
-    doubts: list[Question] = Factory(list)
 
 
 @define
@@ -84,45 +74,42 @@ class Evidence:
         if len(chunk.cells) * len(self._chunks) >= CHUNK_ROWS:
             self._summarize_chunks()
 
-    def findings(self) -> Findings:
-        """Return at most one question or doubt for each column, since it can have only one role."""
+    def questions(self) -> list[Question]:
+        """Return at most one question for each column, since it can have only one role."""
         self._summarize_chunks()
         file = self._file
-        found = Findings()
+        questions = []
         columns = [column for column in self._columns.values() if _may_matter(column)]
         for column in columns:
             if question := quantity_doubts.ask_if_loose_units(column, columns, file):
-                return Findings([question])  # The answer also settles the pack size.
+                return [question]  # The answer also settles the pack size.
         location_columns = []
+        about_refunds = []
+        about_numbers = []
         for column in columns:
             if location_doubts.holds_stock_of_location(column, file):
                 location_columns.append(column)
             elif question := self._contradiction(column):
-                found.questions.append(question)
-            elif doubt := self._doubt(column):
-                if column.subject or status_doubts.is_headed_as_status(column):
-                    doubt = evolve(doubt, kind=UNUSED_COLUMN)
-                found.doubts.append(doubt)
+                questions.append(question)
+            elif not self._is_unexplained(column):
+                continue
+            elif quantity_doubts.holds_refunded_money(column, file):
+                about_refunds.append(quantity_doubts.ask_about_refunded_money(column))
+            elif question := self._suspicion(column):
+                questions.append(question)
+            elif question := quantity_doubts.ask_if_other_numbers(column, file):
+                about_numbers.append(question)
         if location_columns:  # One answer settles them all.
-            found.questions.insert(0, location_doubts.ask_per_location(location_columns, file))
-        return found
-
-    def merged(self, doubts: Sequence[Question]) -> list[Question]:
-        """Return these findings with a single doubt for all the other columns of numbers."""
-        of_numbers = [doubt for doubt in doubts if self._is_about_numbers(doubt)]
-        if len(of_numbers) < 2:
-            return list(doubts)
-        used = self._columns[of_numbers[0].subject].quantity_heading
-        others = [doubt for doubt in doubts if doubt not in of_numbers]
-        return [*others, quantity_doubts.merge_number_doubts(of_numbers, used)]
-
-    def _is_about_numbers(self, doubt: Question) -> bool:
-        column = self._columns.get(doubt.subject)
-        about_numbers = quantity_doubts.doubt_numbers(column, self._file) if column else None
-        return about_numbers is not None and about_numbers.text == doubt.text
+            questions.insert(0, location_doubts.ask_per_location(location_columns, file))
+        if questions:
+            return questions  # Their answers may explain the remaining numbers.
+        if about_numbers:
+            used = self._columns[about_numbers[0].subject].quantity_heading
+            return [quantity_doubts.merged(about_numbers, used)]
+        return [question for question in about_refunds if question]
 
     def summary(self, label: str) -> ColumnSummary | None:
-        """Return the summary from which `findings` judged a column, or None if there is none."""
+        """Return the summary from which a column was judged, or None if there is none."""
         return self._columns.get(label)
 
     def status_words(self, label: str) -> list[str] | None:
@@ -155,22 +142,22 @@ class Evidence:
             return status_doubts.ask_if_status(column, file)
         return question
 
-    def _doubt(self, column: ColumnSummary) -> Question | None:
-        """Return the doubt about a column whose values would matter under the right heading."""
+    def _is_unexplained(self, column: ColumnSummary) -> bool:
+        """Return False for a column that a known format or a role as a text accounts for."""
+        if not self._file.wanted.amount or column.is_from_system or self._table.has_export_headings:
+            return False
+        headings = column.columns.headings
+        if column.may_hold_quantities and is_download_column(column.label, headings):
+            return False
+        if self._file.wanted.subject == "stock" and _is_sales_report(headings):
+            return False
+        return column.label not in (column.heading_for("reason"), column.heading_for("note"))
+
+    def _suspicion(self, column: ColumnSummary) -> Question | None:
+        """Ask about a column whose values would matter under the right heading."""
         file = self._file
-        if not file.wanted.amount or column.is_from_system:
-            return None
-        if column.may_hold_quantities and is_download_column(column.label, column.columns.headings):
-            return None
-        if column.label in (column.heading_for("reason"), column.heading_for("note")):
-            return None
-        if quantity_doubts.holds_refunded_money(column, file):
-            return quantity_doubts.doubt_refunded_money(column)
-        return (
-            location_doubts.doubt_location(column, file)
-            or status_doubts.ask_if_status(column, file)
-            or quantity_doubts.doubt_numbers(column, file)
-        )
+        question = location_doubts.ask_if_unknown_location(column, file)
+        return question or status_doubts.ask_if_status(column, file)
 
     def _summarize_chunks(self) -> None:
         """Summarize and drop the waiting rows, so that a large file is never held in memory."""
@@ -292,6 +279,12 @@ def _may_matter(column: ColumnSummary) -> bool:
     if "+" in column.label:  # Under the heading `+/-`, a dash is not a blank.
         return True
     return not all(map(is_blank, column.signs_by_value))
+
+
+def _is_sales_report(headings: Sequence[str]) -> bool:
+    """Return whether a file is a known report, whose other numbers are sales and not stock."""
+    system = system_of(headings)
+    return system is not None and system.subject == "orders"
 
 
 def _may_hold_skus(column: ColumnSummary) -> bool:

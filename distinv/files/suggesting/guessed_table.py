@@ -11,7 +11,6 @@ from attrs import define, evolve, field
 
 from distinv._util.messages import Message
 from distinv.errors import AnswerNeeded
-from distinv.files.doubts import UNUSED_COLUMN
 from distinv.files.export.exporting import is_exported
 from distinv.files.parsing.cells import COLUMNS_MAX
 from distinv.files.questions import answer
@@ -270,22 +269,20 @@ class GuessedTable(WatchedTable):
     # --- checking the suggestion against the rows -----------------------------------------------
 
     def _finish(self, questions: Sequence[Question]) -> None:
-        """Raise AnswerNeeded for the doubts left after the last row, the most basic ones first."""
+        """Raise AnswerNeeded for the questions left after the last row, the most basic first."""
         if self._lacks_json_keys():
             columns = self._columns_of_file()
             super()._finish(missing_questions(0, columns, sample_rows(self), self.locations))
         self._usable_rows.check(self._columns_of_file)
-        found = self._evidence.findings()
-        if not self._is_own_export(self.headings):
-            self.doubts += self._evidence.merged(found.doubts)
-        questions = [*found.questions, *questions]
+        questions = [*self._evidence.questions(), *questions]
         asked = {question.subject for question in questions}
         for label, role in self.unconfirmed.items():
             if label in asked:
                 continue
-            if role == IGNORE and self.wanted.subject == "changes":
-                self._note_harmless_statuses(label)
-            if not self.options.guess:
+            may_be_status = role == IGNORE and self.wanted.subject == "changes"
+            if may_be_status and (question := self._check_statuses(label)):
+                questions.append(question)
+            elif not self.options.guess:
                 questions.append(self._confirmation(label, role))
         super()._finish(questions)
         if self._usable_rows.has_rows:
@@ -301,20 +298,25 @@ class GuessedTable(WatchedTable):
         """Return the roles of the headings, or of the keys of all JSON objects together."""
         return self.find_columns(self.headings) if self.is_json else self.columns
 
-    def _note_harmless_statuses(self, label: str) -> None:
-        """Keep the words of an ignored status column for the layout, and warn of an unknown one.
+    def _check_statuses(self, label: str) -> Question | None:
+        """Keep the words of an ignored status column for the layout, or ask about an unknown one.
 
         Today's lines may all be "received", but a new word in a later file must raise a question.
         """
         words = self._evidence.status_words(label)
         if words is None:
-            return
-        self._harmless_statuses[label] = words
+            return None
         unknown = [word for word in words if not meaning_of(word) and not direction_of(word)]
-        if unknown:
-            note = Message("the unknown status {status!r:.60} skips no lines", status=unknown[0])
-            read = answer(Message("read it as a status"), columns={label: "status"})
-            self.doubts.append(Question(UNUSED_COLUMN, label, note, (read, ignore(label))))
+        if not unknown:
+            self._harmless_statuses[label] = words
+            return None
+        text = Message(
+            "the status {status!r:.60} in column {label!r:.60} may exclude its lines",
+            status=unknown[0],
+            label=label,
+        )
+        read = answer(Message("read it as a status"), columns={label: "status"})
+        return Question("column", label, text, (read, ignore(label)))
 
     def column_with(self, skus: Container[str], least: int, *, short_ids: bool) -> str:
         """Read the whole file for a likelier column of SKUs. Return its heading, or else "".

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from distinv.files.doubts import is_acknowledged
 from distinv.files.parsing.cells import CellRow
 from distinv.files.reading.columns import positions_of
 from distinv.files.reading.table import Table
@@ -24,9 +23,8 @@ def ignored_columns(table: Table) -> dict[str, int]:
 
 
 def is_settled(label: str, table: Table) -> bool:
-    """Return whether a person has chosen to ignore the column, or has seen its doubt."""
-    layout = table.used_layout(None)
-    return layout.is_decision(f"columns.{label}") or is_acknowledged(label, layout)
+    """Return whether a person has chosen to ignore the column."""
+    return table.used_layout(None).is_decision(f"columns.{label}")
 
 
 def text_at(row: CellRow, position: int) -> str:

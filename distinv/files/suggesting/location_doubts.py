@@ -75,16 +75,18 @@ def ask_if_location(column: ColumnSummary, file: FileSummary) -> Question | None
     return _ask(column, file, names) if holds_locations else None
 
 
-def doubt_location(column: ColumnSummary, file: FileSummary) -> Question | None:
-    """Return the doubt about any other column that may name locations, or hold the stock of one."""
+def ask_if_unknown_location(column: ColumnSummary, file: FileSummary) -> Question | None:
+    """Ask about any other column that may name locations, or hold the stock of one."""
     is_unknown = topic_of(column.label) not in ("other", "money")
     if column.columns.by_location and column.may_hold_quantities and is_unknown:
-        return ask_per_location([column], file)
-    if file.has_locations or column.heading_for("location"):
+        is_total = matches("on_hand", column.label)
+        return None if is_total else ask_per_location([column], file)
+    if file.has_locations or column.heading_for("location") or column.subject == "town":
         return None
     names = _existing_names(column, file)
     if not names and is_unknown:
         names = places.naming_places(column.words, file.branches)
+        names = [name for name in names if not places.means_main(name)]
     return _ask(column, file, names) if names else None
 
 

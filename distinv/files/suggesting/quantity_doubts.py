@@ -9,7 +9,6 @@ from collections.abc import Iterable, Sequence
 from attrs import evolve
 
 from distinv._util.messages import Message
-from distinv.files.doubts import UNUSED_COLUMN, stays_checked
 from distinv.files.questions import answer, for_column
 from distinv.files.reading.columns import ignore
 from distinv.files.suggesting.headings import CHANGES, GROUPS, matches
@@ -53,14 +52,16 @@ def ask_if_second_quantity(column: ColumnSummary, file: FileSummary) -> Question
     return evolve(question, answers=(*_as_quantity(column, file), *question.answers))
 
 
-def doubt_numbers(column: ColumnSummary, file: FileSummary) -> Question | None:
-    """Return the doubt about any other column of numbers that could be the quantity."""
+def ask_if_other_numbers(column: ColumnSummary, file: FileSummary) -> Question | None:
+    """Ask about any other column of numbers that could be the quantity."""
     label = column.label
     if not column.quantity_heading or not column.may_hold_quantities or not column.differing_rows:
         return None
     if column.subject and not any(column.numbers):  # This is like a `Damaged` without damage.
         return None
     if mentions(label, "topic_price", "topic_money") or matches("reorder_point", label):
+        return None
+    if _is_known_to_differ(column, file):
         return None
     if not mentions_stock(label) and not _has_unexplained_numbers(column, file):
         return None
@@ -76,6 +77,35 @@ def doubt_numbers(column: ColumnSummary, file: FileSummary) -> Question | None:
     )
     other_answers = column.ask(text, _deductions(column, file)).answers
     return Question("column", label, text, (*_as_quantity(column, file), *other_answers))
+
+
+def _is_known_to_differ(column: ColumnSummary, file: FileSummary) -> bool:
+    """Return whether the headings show that other numbers neither replace nor reduce the quantity.
+
+    This keeps an ordinary file, such as a note with `Ordered` beside `Delivered`, from asking.
+    """
+    label = column.label
+    if column.subject == "pack_size" or mentions(label, "topic_value", "heading_part_id"):
+        return True
+    if words_for("heading_in_stock").matches(label) and set(column.numbers) <= {0, 1}:
+        return True  # This is a yes or a no.
+    is_chosen = file.wanted.amount in column.columns.mapped
+    if is_chosen and (file.wanted.subject == "stock" or matches("quantity", label)):
+        return True  # Nothing outranks the user's choice, and nothing is deducted from a level.
+    if _reads_final_quantity(column, file) and column.subject != "recounted":
+        return bool(column.subject) or mentions_stock(label) or mentions(label, "topic_plan")
+    if column.subject == "balance":
+        return file.wanted.subject != "stock" or not matches("quantity", column.quantity_heading)
+    may_be_outstanding = column.subject == "shortfall" or mentions(label, "mark_not_arrived")
+    return mentions(label, "topic_plan") and not may_be_outstanding
+
+
+def _reads_final_quantity(column: ColumnSummary, file: FileSummary) -> bool:
+    """Return whether the quantity in use is like `Counted` in a list, or `Received` in a note."""
+    used = subject_of(column.quantity_heading)
+    if file.wanted.subject == "stock":
+        return _STOCK_RANKS.get(used, 0) > 0
+    return file.kind == "receive" and used in _DELIVERY_RANKS
 
 
 def holds_refunded_money(column: ColumnSummary, file: FileSummary) -> bool:
@@ -95,23 +125,26 @@ def holds_refunded_money(column: ColumnSummary, file: FileSummary) -> bool:
     return bool(sums) and all(map(_MONEY.fullmatch, sums))
 
 
-def doubt_refunded_money(column: ColumnSummary) -> Question | None:
-    """Warn of refunds, unless there are none, or another column has their units."""
+def ask_about_refunded_money(column: ColumnSummary) -> Question | None:
+    """Ask about refunds, unless there are none, or another column has their units."""
     has_refunds = any(set(value) & set("123456789") for value in column.signs_by_value)
     if not has_refunds or column.heading_for("returned_quantity"):
         return None
     text = Message(
-        "column {label!r:.60} has refunds of money, and not of units. Unless {used!r:.60} is "
-        "already net of returns, enter the returned goods separately",
+        "column {label!r:.60} has refunds of money, and not of units. If goods came back that "
+        "{used!r:.60} still includes, add a column 'Returned quantity' to the file",
         label=column.label,
         used=column.quantity_heading,
     )
-    return Question("column", column.label, text, (ignore(column.label),))
+    label = Message("no goods came back, or the quantities already leave them out")
+    return Question("column", column.label, text, (answer(label, columns={column.label: ""}),))
 
 
-def merge_number_doubts(doubts: Sequence[Question], used: str) -> Question:
-    """Make one doubt of those about several columns of numbers, since most are harmless."""
-    labels = [doubt.subject for doubt in doubts]
+def merged(questions: Sequence[Question], used: str) -> Question:
+    """Make one question of those about columns of numbers, since most are harmless."""
+    if len(questions) == 1:
+        return questions[0]
+    labels = [question.subject for question in questions]
     text = Message(
         "the quantity is read from {used!r:.60}, and not from the other numbers under {labels}",
         used=used,
@@ -119,13 +152,12 @@ def merge_number_doubts(doubts: Sequence[Question], used: str) -> Question:
     )
     likeliest = []
     others = []
-    for doubt in doubts:
-        first, *rest = [for_column(offered, doubt.subject) for offered in doubt.answers[:-1]]
+    for question in questions:
+        first, *rest = [for_column(offered, question.subject) for offered in question.answers[:-1]]
         likeliest.append(first)
         others += rest
     ignore_all = answer(Message("ignore these columns"), columns=dict.fromkeys(labels, ""))
-    kind = UNUSED_COLUMN if any(map(stays_checked, doubts)) else "column"
-    return Question(kind, labels[0], text, (*likeliest, *others, ignore_all))
+    return Question("column", labels[0], text, (*likeliest, *others, ignore_all))
 
 
 def _has_unexplained_numbers(column: ColumnSummary, file: FileSummary) -> bool:

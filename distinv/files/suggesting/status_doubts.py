@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from distinv._util.messages import Message
 from distinv.files.suggesting.headings import direction_of
+from distinv.files.suggesting.losses import LOSSES
 from distinv.files.suggesting.missing_columns import DATE
 from distinv.files.suggesting.statuses import meaning_of, meaning_of_flag
 from distinv.files.suggesting.summaries import ColumnSummary, FileSummary
@@ -124,6 +125,8 @@ def _may_give_direction(column: ColumnSummary, file: FileSummary) -> bool:
     may_be_outstanding = file.kind == "receive" and not column.reads_arrived_units
     if may_be_outstanding and _has_outstanding_lines(column):
         return True
+    if file.lacks_signs and _names_losses(column):
+        return True
     if column.subject == "label":
         return _label_gives_direction(column, file)
     if column.subject == "return":  # The whole file may be one of returns, with their reasons.
@@ -131,6 +134,13 @@ def _may_give_direction(column: ColumnSummary, file: FileSummary) -> bool:
     if column.marks_reversals:
         return _marks_any_line(column)
     return _has_outflow(column, file) or _has_void_lines(column) or _has_unclear_kinds(column, file)
+
+
+def _names_losses(column: ColumnSummary) -> bool:
+    """Return whether an ignored column has a word like "broken". `losses` judges the reasons."""
+    if column.label in (column.heading_for("reason"), column.heading_for("note")):
+        return False
+    return any(map(LOSSES.occurs_in, column.words))
 
 
 def _label_gives_direction(column: ColumnSummary, file: FileSummary) -> bool:

@@ -6,17 +6,20 @@ import re
 from collections.abc import Sequence
 from typing import Any
 
+from attrs import evolve
+
 from distinv._util.messages import Message
 from distinv.files.questions import answer
 from distinv.files.reading.cell_formats import is_blank, is_total, number_of
 from distinv.files.reading.row_reader import Row
 from distinv.files.reading.table import Table
+from distinv.files.suggesting.places import section_place
 from distinv.files.suggesting.topics import subject_of
 from distinv.files.words import words_for
 from distinv.model import Question
 
 _TEXTS_MAX = 20
-"""Number of different texts that are reported, and of those that are asked about."""
+"""Number of different texts that are asked about at a time."""
 _TEXT_CHARS = 100
 _PHRASE_END = re.compile(r"[,;:.()/–]| - ")
 _NOT_ARRIVED = words_for("mark_not_arrived")
@@ -38,8 +41,9 @@ class Subheadings:
         statuses = table.options.statuses or {}
         self._answers = {text.strip().casefold(): meaning for text, meaning in statuses.items()}
         self._is_skipping = False
+        self.is_subtracting = False
+        """Whether an answer says that the adjustments below the last text went out."""
         self._last_booked_line = 0
-        self._contradicting: dict[str, int] = {}
         self._unknown: dict[str, int] = {}
         """The first line of each text without an answer."""
 
@@ -49,7 +53,7 @@ class Subheadings:
             return row
         is_complete = self._amount in row.values and "sku" in row.values
         if not is_complete and (text := self._text_in(row, cells)):
-            self._note(text, row.line)
+            self._note(text, row.line, is_location=self._names_location(cells))
             is_order_line = self._table.kind == "orders" and "sku" in row.values
             if self._amount in row.values or is_order_line:  # It would be rejected otherwise.
                 return Row(row.line, {}, skip=_ONLY_TEXT)
@@ -59,17 +63,9 @@ class Subheadings:
             self._last_booked_line = row.line
         return row
 
-    def questions(self) -> list[Question]:
-        """Return the questions that stop the import."""
-        return self._ask_about(self._contradicting)
-
-    def doubts(self) -> list[Question]:
-        """Return the texts that were not understood."""
-        return self._ask_about(self._unknown)
-
     def _books_units(self, row: Row) -> bool:
         """Return whether a text above this row could change the result."""
-        if not self._contradicting and not self._unknown:
+        if not self._unknown:
             return False
         if "sku" not in row.values or is_total(str(row.values["sku"])):
             return False
@@ -113,30 +109,50 @@ class Subheadings:
         phrases = [phrase for phrase in _PHRASE_END.split(text) if _NOT_ARRIVED.occurs_in(phrase)]
         return any(_AROUND.issuperset(_NOT_ARRIVED.others_in(phrase)) for phrase in phrases)
 
-    def _note(self, text: str, line: int) -> None:
+    def _names_location(self, cells: Sequence[Any]) -> bool:
+        """Return whether `DefaultLocationCheck` is responsible for a line with these cells."""
+        table = self._table
+        if table.location or "location" in table.columns.cells or table.kind == "count":
+            return False
+        return bool(section_place(cells, table.locations))
+
+    def _note(self, text: str, line: int, *, is_location: bool) -> None:
         """Follow the answer about a text, or keep the text to ask about it."""
         meaning = self._answers.get(text.casefold() + _SUFFIX)
-        if meaning is None:
-            # Among skipped lines, an unknown text may end their section or merely divide it.
-            must_ask = self._is_skipping or self._excludes_lines(text)
-            texts = self._contradicting if must_ask else self._unknown
-            if len(texts) < _TEXTS_MAX:
-                texts.setdefault(text, line)
+        if meaning is None and not is_location and len(self._unknown) < _TEXTS_MAX:
+            self._unknown.setdefault(text, line)
+        self.is_subtracting = meaning == "out"
         self._is_skipping = meaning == "skip"
 
-    def _ask_about(self, texts: dict[str, int]) -> list[Question]:
+    def questions(self) -> list[Question]:
         """Return a question for each text that has booked lines below it."""
-        booked = "sold" if self._table.kind == "orders" else "in"
-        questions = []
-        for text, line in texts.items():
-            if line > self._last_booked_line:
-                continue
-            cause = Message(
-                "line {line} says {text!r:.60}, which may exclude the lines below it",
-                line=line,
-                text=text,
-            )
-            skip = answer(Message("skip them"), statuses={text + _SUFFIX: "skip"})
-            book = answer(Message("import these lines"), statuses={text + _SUFFIX: booked})
-            questions.append(Question("line", text, cause, (skip, book)))
+        last_line = self._last_booked_line
+        texts = {text: line for text, line in self._unknown.items() if line <= last_line}
+        questions = [self._ask(text, line) for text, line in texts.items()]
+        if len(questions) > 1:  # A list may have a text for each of its categories.
+            statuses: dict[str, str] = {}
+            for question in questions:
+                statuses |= question.answers[-1].options["statuses"]
+            label = Message("import the lines below all of these texts as they are")
+            first = questions[0]
+            questions[0] = evolve(first, answers=(*first.answers, answer(label, statuses=statuses)))
         return questions
+
+    def _ask(self, text: str, line: int) -> Question:
+        cause = Message(
+            "line {line} says {text!r:.60}, which may exclude the lines below it",
+            line=line,
+            text=text,
+        )
+        labels = {"skip": Message("skip them")}
+        if self._table.kind == "orders":
+            labels["sold"] = Message("import these lines")
+        elif self._table.kind == "adjust":
+            cause = Message("{cause}, or give their direction", cause=cause)
+            labels["out"] = Message("subtract them")
+            labels["in"] = Message("take the numbers as they are")
+        else:
+            labels["in"] = Message("import these lines")
+        key = text + _SUFFIX
+        answers = [answer(label, statuses={key: meaning}) for meaning, label in labels.items()]
+        return Question("line", text, cause, tuple(answers))

@@ -62,13 +62,11 @@ def check_location(table: Table, sheet: str, earlier: str = "") -> None:
         if folded(name) == folded(booked) or table.layout.titles.get(name) == booked:
             continue
         question = mention.question(booked, table)
-        contradicts = _contradicts(mention, booked, table)
-        if contradicts and (mention.is_recognized or _follows_titles(table)):
+        # A sheet such as `Paper Depot` often names the supplier of a delivery.
+        may_locate = mention.is_recognized or _follows_titles(table) or table.kind == "set"
+        if may_locate and _contradicts(mention, booked, table):
             raise asking(question)
-        if contradicts and question.answers:
-            table.title_doubts.append(question)
-        else:
-            table.notes.append(question.text)
+        table.notes.append(question.text)
 
 
 def _without_outweighed(mentions: list[Mention], booked: str) -> list[Mention]:

@@ -1,7 +1,7 @@
 """Tell what a heading means if it names none of distinv's columns.
 
-`subject_of` recognizes a heading, and only a recognized heading can stop an import. `topic_of` is a
-looser hint, which orders the answers to a question and keeps needless notes out of the report.
+`subject_of` recognizes a heading. `topic_of` is a looser hint, which orders the answers to a
+question and avoids needless questions.
 """
 
 from __future__ import annotations

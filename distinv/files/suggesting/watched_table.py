@@ -16,6 +16,7 @@ from distinv.files.reading.table import READERS_MAX, Table
 from distinv.files.role_names import role_name
 from distinv.files.suggesting.columns import system_of
 from distinv.files.suggesting.evidence import Evidence
+from distinv.files.suggesting.losses import Losses
 from distinv.files.suggesting.row_checks import DefaultLocationCheck, UsableRowCheck
 from distinv.files.suggesting.row_names import ANY_ORDERS, RowNames
 from distinv.files.suggesting.subheadings import Subheadings
@@ -29,19 +30,27 @@ class WatchedTable(Table):
 
     _evidence: Evidence = field(init=False, default=Factory(Evidence, takes_self=True))
     _subheadings: Subheadings = field(init=False)
+    _losses: Losses = field(init=False)
     _usable_rows: UsableRowCheck = field(init=False)
     _default_location: DefaultLocationCheck = field(init=False)
     _row_names: Callable[[RowReader], RowNames | None] = field(init=False)
 
     def rows(self) -> Iterator[Row]:
         """Yield the rows. The checks start afresh, because a file is read several times."""
-        self.doubts = list(self.title_doubts)
+        self.doubts = []
         self._evidence = Evidence(self)
         self._subheadings = Subheadings(self)
+        self._losses = Losses(self)
         self._usable_rows = UsableRowCheck(self, self._lack_of)
         self._default_location = DefaultLocationCheck(self)
         self._row_names = lru_cache(READERS_MAX)(self._row_names_for)
+        if self.kind == "adjust":
+            return map(self._signed, super().rows())
         return super().rows()
+
+    def _signed(self, row: Row) -> Row:
+        """Return an adjustment with the sign that an answer about a text gives it."""
+        return self._losses.signed(row, is_outgoing=self._subheadings.is_subtracting)
 
     def _row_names_for(self, reader: RowReader) -> RowNames | None:
         """Return the reader of names, unless the role `name` has them."""
@@ -84,5 +93,6 @@ class WatchedTable(Table):
         return Question("column", label, text, answers)
 
     def _finish(self, questions: Sequence[Question]) -> None:
-        self.doubts += self._subheadings.doubts()
-        super()._finish([*questions, *self._subheadings.questions()])
+        questions = [*questions, *self._subheadings.questions()]
+        # The other answers may reveal the directions.
+        super()._finish(questions or self._losses.questions())

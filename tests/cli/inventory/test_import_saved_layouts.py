@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import io
-import re
 import shlex
 
 import pytest
@@ -371,12 +370,10 @@ SUBHEADING = "sku,quantity\nCUP,3\nZorp goods,\nMUG,{}\n"
 @pytest.mark.slow
 @pytest.mark.parametrize("text", [SECOND_QUANTITY, SUBHEADING])
 @pytest.mark.parametrize("options", ["receive", "receive --remember acme"])
-def test_doubt_is_a_choice_until_it_is_confirmed(run, store, text, options):
-    assert (run(text.format(5), options, "q").status, mugs(store)) == (2, 100)
-    shown = run(text.format(5), options, "y").out
-    assert "(default)" in shown.partition("TIME LIMIT")[0]
-    (doubt,) = re.findall("question: (.*)", shown)
-    assert (shown.count(doubt), mugs(store)) == (1, 105)
+def test_question_has_no_default_and_its_answer_is_saved(run, store, text, options):
+    assert (run(text.format(5), options, "y", "q").status, mugs(store)) == (2, 100)
+    last_answer = "a3" if text == SECOND_QUANTITY else "a2"
+    assert (run(text.format(5), options, last_answer, "y").status, mugs(store)) == (0, 105)
     assert run(text.format(6), options, "q").status == 0
     assert (run(text.format(7), f"{options} --json").json["doubts"], mugs(store)) == ([], 118)
 
@@ -389,15 +386,15 @@ def test_doubt_comes_up_under_confirmed_headings_and_its_answer_is_saved(run, st
 
 
 @pytest.mark.slow
-def test_unattended_import_prints_a_doubt_with_its_answers_every_time(run, store):
-    options = "receive --remember acme --map sku=sku"
-    (doubt,) = run(SECOND_QUANTITY.format(5), f"{options} --dry-run --json").json["doubts"]
-    assert doubt["answers"][-1]["usage"] == "--map Zorp="
-    for _ in range(2):
-        ran = run(SECOND_QUANTITY.format(5), options)
-        assert (ran.status, ran.out.count(doubt["text"]), mugs(store)) == (0, 1, 105)
-        assert "--map Zorp=quantity" in ran.err
-    assert f"warning: {doubt['text']}" in run(SECOND_QUANTITY.format(5), f"{options} --json").err
+def test_job_stops_until_its_layout_has_an_answer(run, store):
+    options = "receive --remember acme"
+    run("sku,quantity\nMUG,1\n", f"{options} --dry-run")
+    for attempt in f"{options} --dry-run", options:
+        ran = run(SECOND_QUANTITY.format(5), attempt)
+        assert (ran.status, mugs(store)) == (2, 100)
+        assert "--map Zorp=subtract" in ran.err
+    run(SECOND_QUANTITY.format(5), f"{options} --map Zorp=subtract")
+    assert (run(SECOND_QUANTITY.format(6), options).status, mugs(store)) == (0, 103)
 
 
 @pytest.mark.slow
@@ -405,8 +402,8 @@ def test_unattended_import_prints_a_doubt_with_its_answers_every_time(run, store
 @pytest.mark.parametrize(
     ("old", "new"),
     [
-        ("SKU,Qty\nMUG,1\n", "SKU,Qty,Deliver to\nMUG,2,north\n"),
-        ('{"SKU": "MUG", "Qty": 1}', '{"SKU": "MUG", "Qty": 2, "Deliver to": "north"}'),
+        ("SKU,Qty\nMUG,1\n", "SKU,Qty,Deliver to\nMUG,2,Ann\n"),
+        ('{"SKU": "MUG", "Qty": 1}', '{"SKU": "MUG", "Qty": 2, "Deliver to": "Ann"}'),
     ],
 )
 def test_run_that_books_confirms_no_new_column(run, old, new, answer):
@@ -414,7 +411,7 @@ def test_run_that_books_confirms_no_new_column(run, old, new, answer):
     run(old, f"{job} --dry-run")
     for _ in range(2):
         ran = run(new, job)
-        assert (ran.status, "warning: column 'Deliver to'" in ran.err) == (0, True)
+        assert ran.status == 0
     assert run(old, f"{job} --no-guess --dry-run").status == 0
     assert run(new, f"{job} --no-guess").status == 2
     assert run(new, f"{job} {answer}").status == 0
@@ -427,14 +424,6 @@ def test_unused_date_under_confirmed_headings_warns_without_a_prompt(run):
     run("SKU,Qty,Date\nMUG,1,\n", "receive", "y")
     ran = run("SKU,Qty,Date\nMUG,2,2020-03-04\n", "receive", "q")
     assert (ran.status, "--when Date=ignore" in ran.err) == (0, True)
-
-
-@pytest.mark.slow
-def test_dry_run_with_remember_confirms_first_and_later_doubts(run):
-    options = "receive --remember acme --json"
-    for text in SUBHEADING, SECOND_QUANTITY:
-        assert run(text.format(5), f"{options} --dry-run").json["doubts"]
-        assert not run(text.format(6), options).json["doubts"]
 
 
 @pytest.mark.slow

@@ -114,18 +114,16 @@ def test_report_says_that_the_default_location_was_assumed(
     assert len(notes) == is_noted
 
 
-def test_sheet_that_only_sounds_like_a_location_is_a_doubt_until_it_is_answered(
+def test_sheet_that_only_sounds_like_a_location_is_asked_about_once(
     store: InventoryStore, tmp_path: Path
 ) -> None:
     path = written(tmp_path, "Lager Getränke! sku,qty / CUP,5")
-    preview: Any = {"kind": "set", "dry_run": True}
-    report = store.import_file(path, **preview)
-    (doubt,) = report.doubts
-    assert store.import_file(path, layout=report.layout, **preview).doubts == (doubt,)
-    for layout in None, report.layout:
-        confirmed = store.import_file(path, layout=layout, **doubt.answers[-1].added_to(preview))
-        assert (confirmed.doubts, confirmed.new_locations) == ((), ())
-        assert store.import_file(path, layout=confirmed.layout, **preview).doubts == ()
+    with pytest.raises(AnswerNeeded, match="Lager Getränke") as raised:
+        store.import_file(path, kind="set")
+    at_main = raised.value.questions[0].answers[-1]
+    layout = store.import_file(path, kind="set", dry_run=True, **at_main.options).layout
+    assert store.import_file(path, kind="set", layout=layout).new_locations == ()
+    assert store.level("CUP").on_hand == 5
 
 
 def test_sheet_that_is_named_like_an_existing_branch_stops_the_import(

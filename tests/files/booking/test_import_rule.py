@@ -1,4 +1,4 @@
-"""An import stops for what it recognizes as a contradiction, and reports what it does not know."""
+"""An import asks about whatever could change a figure, and its layout saves the answer."""
 
 import csv
 import json
@@ -59,6 +59,15 @@ def question_of(run, *arguments, **options):
     return question
 
 
+def with_last_answers(run, kind, rows, as_json=False, **options):
+    """Import a file whose questionable columns and texts do not matter, and say so if asked."""
+    try:
+        return run(kind, rows, as_json, **options)
+    except AnswerNeeded as error:
+        (question,) = error.questions
+    return run(kind, rows, as_json, **question.answers[-1].added_to(options))
+
+
 JOBS = [
     ("set", "SKU,Stock / CUP,7 / JUG,0 / PAN,12"),
     ("set", "SKU,Received / CUP,7 / JUG,3"),
@@ -106,10 +115,10 @@ def test_column_with_an_unknown_heading_changes_nothing(run, seed):
     for row in rows[1:]:
         row.insert(position, random.choice(values))
 
-    report, stock_with_column = run(kind, rows, as_json)
+    report, stock_with_column = with_last_answers(run, kind, rows, as_json)
     assert stock_with_column == stock, rows
-    for layout in (first.layout, report.layout):
-        assert run(kind, rows, as_json, layout=layout)[1] == stock, rows
+    assert with_last_answers(run, kind, rows, as_json, layout=first.layout)[1] == stock, rows
+    assert run(kind, rows, as_json, layout=report.layout)[1] == stock, rows
 
 
 @pytest.mark.slow
@@ -161,13 +170,6 @@ def test_loose_units_of_a_json_object_without_packs_are_not_multiplied(run):
 @pytest.mark.parametrize(
     ("kind", "text"),
     [
-        ("receive", "SKU,Qty,Qty 2 / CUP,7,6"),
-        ("receive", "SKU,Qty,Previously delivered / CUP,7,6"),
-        ("set", "SKU,Stock,Laskettu / CUP,7,6"),
-        ("set", "SKU,Stock,Last count / CUP,7,6"),
-        ("set", "SKU,Stock,X / CUP,7,Harbour"),
-        ("adjust", "SKU,Qty,X / CUP,7,Abgang"),
-        ("receive", "SKU,Qty,Packed / CUP,7,6"),
         ("receive", "SKU,Qty,Delivery date / CUP,7,2020-03-04"),
         ("orders", "Order,SKU,Qty,Order date / 1,CUP,7,2020-03-04 10:00"),
     ],
@@ -184,11 +186,102 @@ def test_doubt_is_reported_until_it_is_answered(run, kind, text, caplog):
     assert run(kind, text, layout=confirmed.layout)[0].doubts == ()
 
 
-def test_doubt_gives_an_example_and_spares_prices_and_ids(run):
+@pytest.mark.parametrize(
+    ("kind", "text", "label", "stock"),
+    [
+        ("receive", "SKU,Qty,To follow / CUP,10,4", "subtract it", {"CUP": 56}),
+        ("receive", "SKU,Qty,Qty 2 / CUP,7,6", "as the quantity", {"CUP": 56}),
+        ("receive", "SKU,Qty,Previously delivered / CUP,7,6", "ignore", {"CUP": 57}),
+        ("receive", "SKU,Qty,Packed / CUP,7,6", "as the quantity", {"CUP": 56}),
+        ("receive", "SKU,Qty,Cartons / CUP,1,3", "ignore", {"CUP": 51}),
+        ("receive", "SKU,Qty,Deliver to / CUP,7,harbour", "location", {"CUP@harbour": 7}),
+        ("set", "SKU,Stock,Laskettu / CUP,7,6", "as the quantity", {"CUP": 6}),
+        ("set", "SKU,Stock,Last count / CUP,7,6", "ignore", {"CUP": 7}),
+        ("set", "SKU,Stock,X / CUP,7,harbour", "location", {"CUP@harbour": 7}),
+        ("count", "SKU,Counted,Recount / CUP,7,0 / JUG,3,1", "ignore", {"CUP": 7, "JUG": 3}),
+        ("adjust", "SKU,Qty,Way / CUP,7,out / JUG,1,in", "direction", {"CUP": 43, "JUG": 51}),
+        ("orders", "Order,SKU,Qty,Shipped / 1,CUP,7,6", "as the quantity", {"CUP": 44}),
+        (
+            "adjust",
+            "SKU,Qty,Reason / CUP,3,broken / JUG,1,broken",
+            "subtract",
+            {"CUP": 47, "JUG": 49},
+        ),
+        ("adjust", "SKU,Qty,Note / CUP,3,stolen goods came back", "add", {"CUP": 53}),
+        ("adjust", "Breakages week 12 / SKU,Qty / CUP,3 / Total,3", "subtract", {"CUP": 47}),
+        ("adjust", "Schwund / SKU,Qty / CUP,3 / JUG,0", "subtract", {"CUP": 47}),
+        (
+            "adjust",
+            "SKU,Qty / JUG,1 / Breakages, / CUP,3 / PAN,-1",
+            "subtract",
+            {"CUP": 47, "JUG": 51, "PAN": 49},
+        ),
+    ],
+)
+def test_truthful_answer_gives_the_right_stock_and_is_saved(run, kind, text, label, stock):
+    question = question_of(run, kind, text)
+    answer = next(answer for answer in question.answers if label in answer.label)
+    report, answered_stock = run(kind, text, **answer.options)
+    assert (answered_stock, report.doubts) == (stock, ())
+    assert run(kind, text, layout=Layout.from_toml(report.layout.to_toml()))[1] == stock
+
+
+@pytest.mark.parametrize(
+    ("kind", "text", "stock"),
+    [
+        ("receive", "SKU,Ordered,Delivered,Back order,Value / CUP,9,7,2,70", 57),
+        ("receive", "SKU,Received,Shipped / CUP,7,8", 57),
+        ("set", "SKU,Stock,Reserved,Available,Min / CUP,7,2,5,3", 7),
+        ("adjust", "SKU,Qty,Reason / CUP,3,found", 53),
+        ("adjust", "SKU,Qty,Reason / CUP,-3,broken / CUP,1,not broken after all", 48),
+        ("adjust", "SKU,Qty,Direction,Reason / CUP,3,out,broken / CUP,1,in,not broken", 48),
+    ],
+)
+def test_ordinary_file_asks_nothing(run, kind, text, stock):
+    assert run(kind, text)[1] == {"CUP": stock}
+
+
+def test_chosen_column_of_breakages_is_still_asked_about(run):
+    text = "SKU,Breakages / CUP,3"
+    options = {"columns": {"Breakages": "quantity"}}
+    subtract, _ = question_of(run, "adjust", text, **options).answers
+    assert run("adjust", text, **subtract.added_to(options))[1] == {"CUP": 47}
+
+
+def test_unknown_column_that_names_losses_may_be_the_direction(run):
+    text = "SKU,Qty,Zorp / CUP,3,stolen"
+    read, _ = question_of(run, "adjust", text).answers
+    assert run("adjust", text, **read.options, statuses={"stolen": "out"})[1] == {"CUP": 47}
+
+
+def test_layout_for_unsigned_losses_asks_about_each_new_reason(run):
+    text = "SKU,Qty,Reason / CUP,3,broken"
+    subtract, _ = question_of(run, "adjust", text).answers
+    layout = run("adjust", text, **subtract.options)[0].layout
+    for reason in "found", "":
+        later = f"{text} / JUG,2,{reason}"
+        _, add = question_of(run, "adjust", later, layout=layout).answers
+        assert run("adjust", later, layout=layout, **add.options)[1] == {"CUP": 47, "JUG": 52}
+    assert (
+        question_of(run, "adjust", "SKU,Qty,Reason / JUG,2,gift", layout=layout).subject == "gift"
+    )
+    with_signs = f"{text} / JUG,-2,broken"
+    assert run("adjust", with_signs, layout=layout)[1] == {"CUP": 53, "JUG": 48}
+
+
+def test_one_answer_accepts_all_categories_of_a_list(run):
+    text = "SKU,Stock / Kitchen things, / CUP,7 / Garden things, / JUG,3"
+    with pytest.raises(AnswerNeeded) as raised:
+        run("set", text)
+    accept_all = raised.value.questions[0].answers[-1]
+    assert run("set", text, **accept_all.options)[1] == {"CUP": 7, "JUG": 3}
+
+
+def test_question_gives_an_example_and_spares_prices_and_ids(run):
     text = "Pos,SKU,Price,EAN,Weight,Qty,Qty 2 / 1,CUP,4,40063813,90,7,7 / 2,JUG,9,40063814,80,3,2"
     text += " / ,Thank you,,,,,"
-    (doubt,) = run("receive", text)[0].doubts
-    assert doubt.text == "'Qty 2' differs from 'Qty' in 1 of 2 lines, such as '2' beside '3'"
+    question = question_of(run, "receive", text)
+    assert question.text == "'Qty 2' differs from 'Qty' in 1 of 2 lines, such as '2' beside '3'"
 
 
 @pytest.mark.slow
@@ -219,54 +312,27 @@ def test_text_among_skipped_lines_is_asked_about(run):
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", ["set", "count", "receive", "adjust", "orders"])
 @pytest.mark.parametrize("position", range(4))
-def test_unknown_text_between_the_rows_is_reported(run, kind, position):
+def test_unknown_text_between_the_rows_is_asked_about(run, kind, position):
     rows = table("Order,SKU,Name,Qty / 1,CUP,Cup,7 / ,,, / 2,JUG,Jug,3")
     _, stock = run(kind, rows)
     rows[2][position] = "Keittiö"
-    report, stock_with_text = run(kind, rows)
-    assert stock_with_text == stock
-    (doubt,) = report.doubts
-    skip, book = doubt.answers
-    assert run(kind, rows, **book.options)[0].doubts == ()
+    skip, *_, book = question_of(run, kind, rows).answers
+    assert run(kind, rows, **book.options)[1] == stock
     assert run(kind, rows, **skip.options)[1] == {"CUP": stock["CUP"]}
 
 
 @pytest.mark.slow
 def test_answer_about_a_subheading_does_not_redefine_a_direction(run):
     text = "SKU,Qty,Direction / CUP,1,Purchase / Sale,, / JUG,5,Sale"
-    (doubt,) = run("adjust", text)[0].doubts
-    assert run("adjust", text, **doubt.answers[-1].options)[1] == {"CUP": 51, "JUG": 45}
+    assert with_last_answers(run, "adjust", text)[1] == {"CUP": 51, "JUG": 45}
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    ("kind", "text"),
-    [
-        ("receive", "SKU,Received,Shipped / CUP,7,8"),
-        ("receive", "SKU,Qty,Cartons / CUP,1,3"),
-        ("count", "SKU,Counted,Recount / CUP,7,0 / JUG,3,1"),
-        ("orders", "Order,SKU,Qty,Shipped / 1,CUP,7,6"),
-    ],
-)
-def test_confirming_the_doubt_about_a_recognized_column_keeps_it_a_guess(run, kind, text):
-    report, _ = run(kind, text)
-    (doubt,) = report.doubts
-    assert f"{table(text)[0][-1]!r} differs" in doubt.text
-    layout = review.confirmed(report).layout
-    for _ in range(2):
-        report, _ = run(kind, text, layout=Layout.from_toml(layout.to_toml()))
-        layout = report.layout
-        assert report.doubts == ()
-        assert layout.is_guess(f"columns.{doubt.subject}")
-
-
-@pytest.mark.slow
-def test_unknown_status_on_every_line_is_a_doubt(run):
+def test_unknown_status_on_every_line_is_asked_about(run):
     text = "SKU,Qty,Status / CUP,7,Zorp"
-    (doubt,) = run("receive", text)[0].doubts
-    read, ignore = doubt.answers
+    read, ignore = question_of(run, "receive", text).answers
     assert run("receive", text, **read.options, statuses={"Zorp": "skip"})[1] == {}
-    assert run("receive", text, **ignore.options)[0].doubts == ()
+    assert run("receive", text, **ignore.options)[1] == {"CUP": 57}
 
 
 @pytest.mark.slow
@@ -299,14 +365,14 @@ def test_disposition_of_returns_stops_only_for_unsellable_goods(run, verdict):
     sound = f"sku,quantity,{heading} / CUP,3,SELLABLE / PAN,1,Return to stock / PAN,2,Restock"
     assert run("receive", sound)[1] == {"CUP": 53, "PAN": 53}
     assert question_of(run, "receive", f"{sound} / JUG,4,{verdict}").subject == heading
-    # A plain `Disposition` also holds harmless words such as `Sale`, so it must not stop a job.
-    assert run("receive", f"SKU,Qty,Disposition / CUP,3,SELLABLE / JUG,4,{verdict}")[0].doubts
+    plain = f"SKU,Qty,Disposition / CUP,3,SELLABLE / JUG,4,{verdict}"
+    assert question_of(run, "receive", plain).subject == "Disposition"
 
 
 @pytest.mark.parametrize("remark", ["No back orders,", "Invoice to follow,", "Note:,fragile"])
-def test_remark_with_an_unknown_word_is_only_a_doubt(run, remark):
-    report, stock = run("receive", f"SKU,Name,Qty / CUP,Cup,7 / {remark}, / JUG,Jug,3")
-    assert (len(report.doubts), stock) == (1, {"CUP": 57, "JUG": 53})
+def test_remark_that_excludes_nothing_keeps_the_lines_below_it(run, remark):
+    text = f"SKU,Name,Qty / CUP,Cup,7 / {remark}, / JUG,Jug,3"
+    assert with_last_answers(run, "receive", text)[1] == {"CUP": 57, "JUG": 53}
 
 
 @pytest.mark.slow

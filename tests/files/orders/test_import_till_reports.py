@@ -23,7 +23,15 @@ product_title,variant_sku,net_quantity,gross_sales,discounts,returns,net_sales,t
 Blue mug,MUG,{net},50.00,0.00,{minus}{back}.00,40.00,40.00
 Egg cup,CUP,3,9.00,0.00,0.00,9.00,9.00
 """
-TRUE_ANSWERS = ("Sold'", "sold'", "net_quantity", "each line", "came back", "every line at")
+TRUE_ANSWERS = (
+    "already leave them out",
+    "Sold'",
+    "sold'",
+    "net_quantity",
+    "each line",
+    "came back",
+    "every line at",
+)
 
 
 @pytest.fixture
@@ -58,7 +66,7 @@ def import_with_answers(shop, path):
 def test_report_by_item_is_booked_and_no_money_is_taken_for_units(shop, tmp_path, text, back):
     path = tmp_path / "report.csv"
     path.write_text(text.format(back=back, minus="-" * back, net=5 - back))
-    report, asked = import_with_answers(shop, path)
+    _, asked = import_with_answers(shop, path)
     assert (shop.available("MUG"), shop.available("CUP")) == (35 + back, 37)
     for question in asked:
         for answer in question.answers:
@@ -66,7 +74,7 @@ def test_report_by_item_is_booked_and_no_money_is_taken_for_units(shop, tmp_path
                 assert role != "reference"
                 assert role in ("", "quantity") or heading.lower() == "items refunded"
     has_only_money = text is SHOPIFY and back > 0
-    assert any("refunds of money" in doubt.text for doubt in report.doubts) == has_only_money
+    assert any("refunds of money" in question.text for question in asked) == has_only_money
 
 
 def test_report_with_a_column_of_cancellation_marks_still_needs_order_numbers(shop, tmp_path):
@@ -96,14 +104,18 @@ def test_main_is_offered_only_for_the_one_store_of_a_shop_without_branches(
     assert shop.available("MUG") == (38 if is_offered else 40)
 
 
-def test_ignored_column_that_names_a_new_branch_gets_a_note(shop, tmp_path):
+def test_ignored_column_that_names_a_new_branch_is_asked_about_once(shop, tmp_path):
     path = tmp_path / "sales.csv"
     path.write_text("Order,SKU,Qty,Location\nT1,MUG,2,Corner Shop\n")
     layout = shop.import_file(path, kind="orders", columns={"Location": ""}).layout
     shop.put_location("harbour")
     path.write_text("Order,SKU,Qty,Location\nT2,MUG,2,Corner Shop\nT3,MUG,1,Harbour\n")
-    notes = shop.import_file(path, kind="orders", layout=layout, dry_run=True).notes
-    assert any("names the location 'harbour'" in note for note in notes)
+    with pytest.raises(AnswerNeeded, match="'harbour'") as raised:
+        shop.import_file(path, kind="orders", layout=layout)
+    _, ignore = raised.value.questions[0].answers
+    preview = shop.import_file(path, kind="orders", layout=layout, dry_run=True, **ignore.options)
+    shop.import_file(path, kind="orders", layout=preview.layout)
+    assert shop.available("MUG") == 35
 
 
 def test_report_by_item_is_first_asked_only_for_its_quantity(shop, tmp_path):
@@ -140,6 +152,6 @@ def test_woocommerce_report_is_booked_each_week_without_order_numbers(shop, tmp_
 def test_woocommerce_report_with_a_further_column_is_read_like_any_file(shop, tmp_path):
     path = tmp_path / "report.csv"
     path.write_text("Date,SKU,Items sold,Net sales,Orders,Variations\n2026-03-02,MUG,5,45.00,3,0\n")
-    columns = {"Items sold": "quantity"}
+    columns = {"Items sold": "quantity", "Orders": "", "Variations": ""}
     report = shop.import_file(path, kind="orders", unnumbered_sales=True, columns=columns)
     assert report.columns["Date"] == "date"

@@ -444,13 +444,8 @@ def test_import_does_not_ask_about_a_clear_file(
 @pytest.mark.parametrize(
     ("kind", "heading", "first", "second"),
     [
-        ("receive", "Delay", "1", "-1"),
-        ("receive", "Line count", "2", "2"),
         ("receive", "Herkunft", "AUS", "DE"),
-        ("receive", "Status", "Posted", "Posted"),
         ("adjust", "Suunta", "ulos", "sisään"),
-        ("set", "Laskettu", "4", "3"),
-        ("set", "Days since count", "4", "3"),
         ("set", "Paikka", "Oulu", "Turku"),
         ("orders", "State", "OK", "TX"),
         ("orders", "Visitor", "New", "Returning"),

@@ -6,7 +6,6 @@ import pytest
 from support.files.text_imports import TextImporter
 
 from distinv import AnswerNeeded, InventoryStore
-from distinv.files.reviewing.review import confirmed
 
 
 @pytest.fixture
@@ -31,7 +30,7 @@ def test_doubt_suggests_names_which_a_list_of_items_adds_later(shop, heading):
     "text",
     [
         "Code,Cost,Price,In stock\nA,2,3,7",
-        "Code,Qty,In stock\nA,7,9",
+        "Code,Qty,In stock\nA,7,7",
         "Code,In stock?,Stock\nA,1,7",
         '{"sku": "A", "in_stock": 7}',
     ],
@@ -51,22 +50,36 @@ def test_in_stock_that_may_be_a_flag_is_offered_first_in_plain_words(shop):
 
 
 @pytest.mark.parametrize("heading", ["Zeta", "Damaged"])
-def test_other_numbers_share_one_doubt_until_it_is_confirmed(shop, heading):
+def test_other_numbers_share_one_question(shop, heading):
     text = f"SKU,Stock,Alpha,{heading}\nA,7,12,3\nB,9,40,2"
-    report = shop.run(text)
-    (doubt,) = report.doubts
-    assert f"'Alpha', '{heading}'" in doubt.text
-    assert shop.run(text, layout=report.layout).doubts == (doubt,)
-    assert shop.run(text, layout=confirmed(report).layout).doubts == ()
-    assert shop.run(text, **doubt.answers[-1].options).doubts == ()
+    with pytest.raises(AnswerNeeded, match=f"'Alpha', '{heading}'") as caught:
+        shop.run(text)
+    (question,) = caught.value.questions
+    layout = shop.run(text, dry_run=True, **question.answers[-1].options).layout
+    shop.run(text, layout=layout)
+    assert shop.stock == {"A": 7, "B": 9}
 
 
-def test_only_a_column_added_to_a_download_is_doubted(shop):
+@pytest.mark.parametrize(
+    ("choice", "stock"),
+    [(0, {"A@12": 7, "B@40": 9}), (1, {"A": 12, "B": 40}), (2, {"A": 7, "B": 9})],
+)
+def test_column_of_numbers_creates_no_location_unasked(shop, choice, stock):
+    text = "SKU,Stock,Warehouse\nA,7,12\nB,9,40"
+    (question,) = shop.run(text).questions
+    assert shop.stock == {}
+    layout = shop.run(text, dry_run=True, **question.answers[choice].options).layout
+    shop.run(text, layout=layout)
+    assert shop.stock == stock
+
+
+def test_only_a_column_added_to_a_download_is_asked_about(shop):
     headings = "SKU,Name,Unit,On hand,Reserved,Backordered,Available,Reorder point,Location"
     row = "A,Mug,each,7,2,0,5,,main"
     assert shop.run(f"{headings}\n{row}").doubts == ()
-    (doubt,) = shop.run(f"{headings},Zeta\n{row},6").doubts
-    assert doubt.subject == "Zeta"
+    with pytest.raises(AnswerNeeded) as caught:
+        shop.run(f"{headings},Zeta\n{row},6")
+    assert [question.subject for question in caught.value.questions] == ["Zeta"]
 
 
 @pytest.mark.parametrize(("reason", "doubts"), [("count", 0), ("feed", 1)])

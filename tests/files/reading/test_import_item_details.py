@@ -8,8 +8,6 @@ import pytest
 from support.files.text_imports import TextImporter
 
 from distinv import InventoryStore, Layout
-from distinv.files.reviewing.item_details import likely_details
-from distinv.files.reviewing.review import confirmed
 
 SIZES = "SKU,Name,Size,Stock\nA,Cap,S,1\nB,Cap,M,2\n"
 SHOPIFY = """\
@@ -40,10 +38,16 @@ def names(shop):
     return [item.name for item in shop.store.iter_items()]
 
 
-def run_preselected(shop, text, kind="set"):
+def likely_details(report):
+    """Return the answers that give new items their names and barcodes."""
+    doubts = [doubt for doubt in report.doubts if doubt.kind in ("unused_names", "unused_barcodes")]
+    return [doubt.answers[0] for doubt in doubts]
+
+
+def run_with_offers(shop, text, kind="set"):
     options = {}
-    for choice in likely_details(shop.run(text, kind, dry_run=True)):
-        options = choice.answer.added_to(options)
+    for answer in likely_details(shop.run(text, kind, dry_run=True)):
+        options = answer.added_to(options)
     return shop.run(text, kind, **options)
 
 
@@ -67,14 +71,13 @@ def with_codes(heading, first=EAN, second=UPC):
     ],
 )
 def test_suggested_name_parts_tell_variants_apart(shop, kind, text, expected):
-    report = run_preselected(shop, text, kind)
+    report = run_with_offers(shop, text, kind)
     assert names(shop) == expected
     assert not likely_details(report)
 
 
-def test_unattended_import_keeps_shared_names_and_doubts_until_confirmed(shop):
+def test_unattended_import_keeps_shared_names_and_doubts_until_answered(shop):
     report = shop.run(SHOPIFY, dry_run=True)
-    assert shop.run(SHOPIFY, dry_run=True, layout=confirmed(report).layout).doubts == ()
     assert shop.run(SHOPIFY, dry_run=True, **report.doubts[0].answers[-1].options).doubts == ()
     assert shop.run(SHOPIFY, layout=report.layout).doubts == report.doubts
     assert names(shop) == ["Cap", "Cap", "Cap", "Mug"]
@@ -91,7 +94,7 @@ def test_saved_layout_keeps_its_name_parts_and_gains_another(shop):
 
 @pytest.mark.parametrize("heading", ["Supplier", "Shelf", "Category", "Price", "Counted by"])
 def test_unrelated_column_is_not_added_to_names(shop, heading):
-    run_preselected(shop, SIZES.replace("Size", heading))
+    run_with_offers(shop, SIZES.replace("Size", heading))
     assert names(shop) == ["Cap", "Cap"]
 
 
@@ -111,33 +114,33 @@ def test_lines_of_one_lot_with_different_name_parts_are_not_added_up(shop):
 @pytest.mark.slow
 def test_variants_and_barcodes_are_found_at_the_end_of_a_long_list(shop):
     plain = "".join(f"P{number},Part {number},,,1\n" for number in range(1_200))
-    run_preselected(shop, f"SKU,Name,Size,Scan,Stock\n{plain}A,Cap,S,{EAN},1\nB,Cap,M,{UPC},1")
+    run_with_offers(shop, f"SKU,Name,Size,Scan,Stock\n{plain}A,Cap,S,{EAN},1\nB,Cap,M,{UPC},1")
     item = shop.store.get_item("A")
     assert (item.name, item.barcodes) == ("Cap - S", (EAN,))
 
 
 @pytest.mark.parametrize("kind", ["set", "items"])
 @pytest.mark.parametrize("heading", ["Barcode No.", "Viivakoodi", "Supplier ref", "Unit EAN", ""])
-def test_valid_barcodes_are_preselected_under_any_heading(shop, kind, heading):
-    assert run_preselected(shop, with_codes(heading), kind).doubts == ()
+def test_valid_barcodes_are_offered_under_any_heading(shop, kind, heading):
+    assert run_with_offers(shop, with_codes(heading), kind).doubts == ()
     assert shop.store.get_item("B").barcodes == (UPC,)
 
 
 def test_saved_layout_reads_barcodes_without_a_heading(shop):
     text = with_codes("")
-    layout = run_preselected(shop, text).layout
+    layout = run_with_offers(shop, text).layout
     shop.run(text.replace("B,", "C,"), layout=layout)
     assert shop.store.get_item("C").barcodes == (UPC,)
 
 
 def test_short_barcodes_are_not_taken_for_quantities(shop):
-    assert run_preselected(shop, with_codes("Zeta", "96385074", "40170725")).doubts == ()
+    assert run_with_offers(shop, with_codes("Zeta", "96385074", "40170725")).doubts == ()
     assert shop.store.get_item("A").barcodes == ("96385074",)
 
 
 @pytest.mark.parametrize("heading", ["Case barcode", "OuterEAN", "EAN Umkarton", "Pack UPC", "Box"])
 def test_barcodes_of_packs_are_only_doubted(shop, heading):
-    (doubt,) = run_preselected(shop, with_codes(heading)).doubts
+    (doubt,) = run_with_offers(shop, with_codes(heading)).doubts
     assert doubt.answers[0].options == {"columns": {heading: "barcode"}}
     assert shop.store.get_item("A").barcodes == ()
 
@@ -145,10 +148,10 @@ def test_barcodes_of_packs_are_only_doubted(shop, heading):
 @pytest.mark.parametrize("kind", ["set", "items"])
 def test_barcodes_are_only_doubted_if_an_item_exists(shop, kind):
     shop.store.put_item("A", barcodes=["own"])
-    report = run_preselected(shop, with_codes("Scan"), kind)
+    report = run_with_offers(shop, with_codes("Scan"), kind)
     assert [doubt.kind for doubt in report.doubts] == ["possible_barcodes"]
     assert shop.store.get_item("A").barcodes == ("own",)
-    assert shop.run(with_codes("Scan"), kind, layout=confirmed(report).layout).doubts == ()
+    assert shop.run(with_codes("Scan"), kind, **report.doubts[0].answers[-1].options).doubts == ()
 
 
 @pytest.mark.parametrize(

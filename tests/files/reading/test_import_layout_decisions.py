@@ -110,7 +110,6 @@ def test_contradiction_is_asked_about_once(
 @pytest.mark.parametrize(
     ("first", "options", "second"),
     [
-        ("SKU,Qty,Depot\nCUP,1,north", {"columns": {"Depot": ""}}, "SKU,Qty,Depot\nCUP,1,south"),
         (CUPS, {}, "SKU,Qty,Price,Description\nCUP,1,4.50,Blue cup"),
         (CUPS, AT_NORTH, f"Delivery from south\n{CUPS}"),
         (f"north\n{CUPS}", {"columns": {"Qty": "quantity@main"}}, f"north\n{CUPS}"),
@@ -163,10 +162,10 @@ def test_old_layout_stops_at_a_plain_contradiction(
         job.run(second, kind)
 
 
-def test_handwritten_ignore_is_obeyed_with_a_note(job: Job) -> None:
+def test_handwritten_ignore_is_obeyed(job: Job) -> None:
     job.layout = Layout(kind="adjust", columns={"SKU": "sku", "Qty": "quantity", "Type": "ignore"})
     report = job.run("SKU,Qty,Type\nCUP,1,OUT", "adjust")
-    assert any("'Type'" in note for note in report.notes)
+    assert report.totals == {"main": {"each": 1}}
     job.run("SKU,Qty,Type\nCUP,2,OUT", "adjust")
 
 
@@ -272,23 +271,25 @@ def test_old_layout_asks_once_about_a_column_that_may_have_been_uniform(
 @pytest.mark.parametrize(
     ("kind", "heading", "lines"),
     [
-        ("receive", "Pack size", ["24,12", "6,6"]),
         ("receive", "Condition", ["1,damaged"]),
-        ("receive", "City", ["1,north", "2,York"]),
+        ("receive", "Depot", ["1,north", "2,south"]),
         ("adjust", "Direction", ["1,OUT"]),
         ("orders", "Refund", ["2,1"]),
         ("orders", "Cancelled", ["2,yes"]),
         ("orders", "Paid", ["1,yes", "1,no"] * 10),
     ],
 )
-def test_old_layout_only_notes_a_column_that_seems_ignored_on_purpose(
+def test_old_layout_asks_once_about_a_column_that_it_ignores(
     job: Job, kind: str, heading: str, lines: list[str]
 ) -> None:
     rows = [f"A{number},CUP,{line}" for number, line in enumerate(lines)]
     text = "\n".join([f"reference,SKU,Qty,{heading}", *rows])
     job.run(text, kind, columns={heading: ""})
     job.forget_origins()
-    assert repr(heading) in " ".join(job.run(text, kind).notes)
+    with pytest.raises(AnswerNeeded, match=heading):
+        job.run(text, kind)
+    answered = job.run(text, kind, columns={heading: ""})
+    assert job.run(text, kind).totals == answered.totals
 
 
 def test_old_layout_asks_about_a_heading_that_its_release_did_not_read(job: Job) -> None:

@@ -83,9 +83,9 @@ def test_bad_edit_is_explained(shop: TextImporter, old: str, new: str, message: 
 @pytest.mark.parametrize(
     ("data", "added"),
     [
-        ("Driver;QTY;Code\ncancelled;2,00;CUP\n", 2),
+        ("Driver;QTY;Code\nBo;2,00;CUP\n", 2),
         ("Tuesday\n\nCode,Qty\nCUP,2\n", 2),
-        ("Code,Qty,Driver,problem\nCUP,2,north,\n", 2),
+        ("Code,Qty,Driver,problem\nCUP,2,Bo,\n", 2),
         ("Code,Qty,Driver\nCUP,2,Ян\n".encode("cp1251"), 2),
         ('{"Code": "CUP", "Qty": 2, "note": "late", "Van": null}', 2),
         ("Code,Qty,Driver\n", 0),
@@ -155,8 +155,8 @@ def test_lot_on_two_days_is_not_added_up(shop: TextImporter, day: str) -> None:
 @pytest.mark.parametrize("kind", ["receive", "adjust"])
 def test_new_status_of_a_delivery_stops_a_layout(shop: TextImporter, kind: str) -> None:
     text = "SKU,Qty,Status,State\nCUP,{}\n".format
-    layout = shop.run(text("1,Shelved,Ohio"), kind).layout
-    shop.run(text("2,Shelved,Utah"), kind, layout=layout)
+    layout = shop.run(text("1,Received,Ohio"), kind).layout
+    shop.run(text("2,Received,Utah"), kind, layout=layout)
     with pytest.raises(AnswerNeeded, match="Not received"):
         shop.run(text("4,Not received,Ohio"), kind, layout=layout)
     assert cups(shop) == 103
@@ -382,9 +382,10 @@ def test_second_status_column_counts(
     assert cups(shop) == 102
 
 
-def test_one_unknown_status_is_noted_or_asked_about(shop: TextImporter) -> None:
+def test_one_unknown_status_is_asked_about(shop: TextImporter) -> None:
     text = "SKU,Qty,Status\nCUP,1,Embargo\n"
-    assert any("Embargo" in note for note in shop.run(text).notes)
+    with pytest.raises(AnswerNeeded, match="Embargo"):
+        shop.run(text)
     with pytest.raises(AnswerNeeded, match="Embargo"):
         shop.run(text + "CUP,2,\n")
 

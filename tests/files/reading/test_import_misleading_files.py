@@ -62,12 +62,10 @@ def test_import_asks_and_offers_the_true_quantity_first(
 @pytest.mark.parametrize(
     ("kind", "text"),
     [
-        ("set", "SKU,Received,PO,Price,Cartons,Paid / CUP,30,4711,25,3,1"),
-        ("set", "SKU,Stock,Stock target,Stock value,Stock in,Stock turn / CUP,30,40,45,20,4"),
-        ("set", "SKU,Stock,Free stock,Stock lanes / CUP,30,28,2"),
-        ("set", "SKU,Qty,Closing balance / CUP,30,450"),
+        ("set", "SKU,Received,PO,Price / CUP,30,4711,25"),
+        ("set", "SKU,Stock,Stock value,Min stock / CUP,30,45,20"),
         ("receive", "SKU,Received,Closing balance / CUP,30,40"),
-        ("receive", "SKU,Qty,Qty ordered,Qty on hand,Qty (kg),Qty 2 / CUP,30,40,35,20,30"),
+        ("receive", "SKU,Qty,Qty ordered,Qty 2 / CUP,30,40,30"),
         ("receive", "SKU,Qty,Colour,Teil,Fragile / CUP,30,broken white,Broken heart mug,yes"),
         ("receive", "SKU,Qty,QC / CUP,10,undamaged / CUP,20,not damaged / JUG,0,damaged"),
         ("receive", "SKU,Qty,Condition,Quality / CUP,10,good,A / CUP,20,used,B"),
@@ -94,9 +92,22 @@ def test_import_asks_about_a_shortfall(shop: TextImporter) -> None:
         load(shop, "receive", "SKU,Qty,Short / CUP,30,2")
 
 
-def test_numbers_that_are_near_the_stock_but_never_equal_are_ignored(shop: TextImporter) -> None:
-    rows = [f"CUP-{number},10,{number}" for number in range(11, 17)]
-    assert load(shop, "set", " / ".join(["SKU,Stock,Stock lanes", *rows])).applied == 6
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("kind", "text"),
+    [
+        ("set", "SKU,Received,Cartons,Paid / CUP,30,3,1"),
+        ("set", "SKU,Stock,Stock target,Stock in,Stock turn / CUP,30,40,20,4"),
+        ("set", "SKU,Stock,Free stock,Stock lanes / CUP,30,28,2"),
+        ("set", "SKU,Qty,Closing balance / CUP,30,450"),
+        ("receive", "SKU,Qty,Qty on hand,Qty (kg) / CUP,30,35,20"),
+    ],
+)
+def test_one_answer_ignores_all_other_numbers(shop: TextImporter, kind: str, text: str) -> None:
+    with pytest.raises(AnswerNeeded) as raised:
+        load(shop, kind, text)
+    load(shop, kind, text, **raised.value.questions[0].answers[-1].options)
+    assert shop.stock == {"CUP": 30}
 
 
 def test_quantities_under_a_lone_heading_do_not_become_skus(shop: TextImporter) -> None:
@@ -175,8 +186,12 @@ def test_real_locations_with_similar_names_are_booked(shop: TextImporter, text: 
     assert sum(shop.stock.values()) == 10
 
 
-def test_location_outside_the_warehouses_of_odoo_gets_a_note(shop: TextImporter) -> None:
-    assert "'Samples' may be a virtual" in " ".join(load(shop, "set", odoo("Samples")).notes)
+def test_new_location_outside_the_warehouses_of_odoo_is_asked_about(shop: TextImporter) -> None:
+    with pytest.raises(AnswerNeeded, match="'Samples' may be a virtual"):
+        load(shop, "set", odoo("Samples"), create=None)
+    shop.store.put_location("Samples", sellable=False)
+    assert load(shop, "set", odoo("Samples"), create=None).errors == ()
+    assert any(level.endswith("@Samples") for level in shop.stock)
 
 
 @pytest.mark.parametrize(("sellable", "on_hand"), [(True, 0), (False, 3)])

@@ -11,6 +11,7 @@ import pytest
 from support.checked_store import CheckedStore
 from support.prepared_stores import prepared
 
+from distinv import AnswerNeeded
 from distinv.errors import InvalidRequest
 from distinv.model import LevelChange
 
@@ -414,12 +415,12 @@ def test_import_keeps_leading_apostrophe_in_item_name(goods: CheckedStore, tmp_p
 
 
 @pytest.mark.slow
-def test_import_reports_unknown_location_column_unless_create_is_set(
+def test_import_asks_about_unknown_location_column_unless_create_is_set(
     goods: CheckedStore, tmp_path: Path
 ) -> None:
     text = "sku,main,van,price\nMUG,1,2,9.50\n"
-    report = imported(goods, tmp_path, text, "set")
-    assert ([doubt.subject for doubt in report.doubts], report.new_locations) == (["van"], ())
+    with pytest.raises(AnswerNeeded, match="'van'"):
+        imported(goods, tmp_path, text, "set")
     assert imported(goods, tmp_path, text, "set", create=True).new_locations == ("van",)
     assert stock(goods)["MUG@van"] == 2
 
@@ -468,12 +469,16 @@ def test_import_option_selects_the_unit_of_quantities(
     assert stock(goods)["FLOUR"] == quantity
 
 
-def test_import_assumes_smallest_units_for_standard_column_names(
-    goods: CheckedStore, tmp_path: Path
+@pytest.mark.parametrize(("choice", "grams"), [(0, 25_000), (1, 25)])
+def test_import_asks_for_the_unit_under_standard_column_names(
+    goods: CheckedStore, tmp_path: Path, choice: int, grams: int
 ) -> None:
-    report = imported(goods, tmp_path, "sku,quantity\nFLOUR,25\n", "receive")
-    assert stock(goods)["FLOUR"] == 25
-    assert "for 'FLOUR', 1 means 0.001 kg" in report.notes[0]
+    text = "sku,quantity\nFLOUR,25\n"
+    (question,) = imported(goods, tmp_path, text, "receive").questions
+    options = question.answers[choice].options
+    layout = imported(goods, tmp_path, text, "receive", dry_run=True, **options).layout
+    imported(goods, tmp_path, text, "receive", layout=layout)
+    assert stock(goods)["FLOUR"] == grams
 
 
 @pytest.mark.parametrize(("mark", "quantity"), [(",", 1), (".", 1_250)])

@@ -33,9 +33,9 @@ _NEVER_ON_THE_PAGE = re.compile(
         [
             # The importer's keys, and its notes in the ledger.
             r"undo (import )?|(;\\? )?import |count |order (changed|cancelled)| \(dated ",
-            r"counted since|file | \(unlisted items: ",
+            r"counted since|file | \(unlisted items: | \(document",
             r"(?s:\s*(CREATE|FROM) .*)|field limit|import sys;.*|; from | import main.*",  # Code.
-            r"column | \((negative|removed|subheading)\)",  # The syntax of layouts.
+            r"column | \((negative|removed|subheading|unsigned)\)",  # The syntax of layouts.
             r" - at `\$\.",  # The syntax of msgspec's errors.
             r"auf lager|[\w ]+\n[\w\s]+",  # Vocabulary.
             r"a Shopify order export|Fulfilled at",  # These identify a format and its heading.

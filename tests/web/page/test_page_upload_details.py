@@ -1,4 +1,4 @@
-"""The names and barcodes that the page reads from a list without being asked."""
+"""The names and barcodes that the page offers to read from a list."""
 
 from __future__ import annotations
 
@@ -32,8 +32,10 @@ async def tab(client):
         yield Tab(app)
 
 
-async def book(tab, text, kind="set"):
+async def book(tab, text, kind, *labels):
     await tab.upload(text, kind)
+    for label in labels:
+        await tab.form("answer").submit(tab, **tab.choice(label))
     await tab.form("book").submit(tab)
 
 
@@ -44,8 +46,8 @@ async def details(client, sku):
 
 @pytest.mark.parametrize("kind", ["set", "items"])
 @pytest.mark.parametrize("heading", ["Name", "Product"])
-async def test_defaults_give_variants_their_names_and_barcodes(tab, client, kind, heading):
-    await book(tab, LIST.replace("Name", heading), kind)
+async def test_answers_give_variants_their_names_and_barcodes(tab, client, kind, heading):
+    await book(tab, LIST.replace("Name", heading), kind, "Size", "barcode")
     assert await details(client, "A") == ("Cap - S / Red", (EAN,))
     await book(tab, HEADINGS.replace("Name", heading) + "D,Cap,L,Red,96385074,4\n", kind)
     assert await details(client, "D") == ("Cap - L / Red", ("96385074",))
@@ -53,17 +55,15 @@ async def test_defaults_give_variants_their_names_and_barcodes(tab, client, kind
 
 async def test_existing_item_keeps_its_barcodes(tab, client):
     await client.put_item("A", barcodes=["own"])
-    await book(tab, LIST, "items")
+    await book(tab, LIST, "items", "Size")
     assert await details(client, "A") == ("Cap - S / Red", ("own",))
 
 
-async def test_barcodes_that_would_reject_a_line_are_withdrawn_alone(tab, client):
-    await book(tab, LIST.replace("Red,,", "Red,4.01235E+12,"), "items")
-    assert await details(client, "C") == ("Cap - M / Red", ())
+async def test_offers_are_neither_selected_nor_required(tab, client):
+    await book(tab, LIST, "items")
+    assert await details(client, "A") == ("Cap", ())
 
 
 async def test_declining_name_parts_keeps_the_barcodes(tab, client):
-    await tab.upload(LIST)
-    await tab.form("book").submit(tab, **tab.choice("nothing to the name"))
-    await tab.form("book").submit(tab)
+    await book(tab, LIST, "items", "nothing to the name", "barcode")
     assert await details(client, "A") == ("Cap", (EAN,))

@@ -13,13 +13,12 @@ from distinv.errors import Unavailable
 from distinv.model import Question
 from distinv.testing import MemoryCluster, jumping_clock
 from distinv.web.page import site, upload_steps
-from distinv.web.page.upload_store import UploadedFile
 
 pytestmark = [pytest.mark.anyio, pytest.mark.slow, pytest.mark.usefixtures("no_saved_layouts")]
 
-DELIVERY = "sku,quantity,Zorp\nMUG,5,4\nMUG,3,3\n"
+DELIVERY = "sku,quantity,Price\nMUG,5,4\nMUG,3,3\n"
+UNCLEAR = DELIVERY.replace("Price", "Zorp")
 CHANGES = [
-    ("answer", {"answer-0": "0"}),
     ("columns", {"column-2": "quantity"}),
     ("columns", {"location": "york"}),
     ("header", {"reference": "DN-7"}),
@@ -62,10 +61,10 @@ def titles(tab):
 async def test_preview_is_one_form_with_the_result_first_and_known_columns_folded(tab):
     (form,) = forms_in(tab.html)
     assert form.actions[:2] == ["answer", "book"]  # Enter presses the first button.
-    assert re.findall('<section id="(.*?)"', tab.html)[:2] == ["decision", "questions"]
+    assert re.findall('<section id="(.*?)"', tab.html)[0] == "decision"
     folded = re.search(r'(?s)<details id="recognized" >.*?</details>', tab.html)[0]
     assert re.findall('<select id="(.*?)"', folded) == ["column-0", "column-1", "column-2"]
-    assert "sku → SKU quantity → Quantity Ignored: Zorp" in tab.text
+    assert "sku → SKU quantity → Quantity Ignored: Price" in tab.text
     await tab.upload("Zorp,Blip\nMUG,5\n", "receive")
     assert '<details id="recognized" open>' in tab.html
 
@@ -107,13 +106,25 @@ async def test_other_changes_are_previewed_despite_an_invalid_time(tab):
     assert "Total units: main +7" in text
 
 
-async def test_open_question_hides_the_result_and_stops_every_booking(client, tab, monkeypatch):
-    book = tab.form("book")
-    monkeypatch.setattr(UploadedFile, "open_questions", property(lambda upload: upload.questions))
-    await book.submit(tab)
+async def test_open_question_hides_the_result_and_stops_every_booking(client, tab):
+    await tab.upload(UNCLEAR, "receive")
     await post_part(tab, "book")
     assert await client.available("MUG") == 0
     assert not re.search("Book the|Total units|Largest changes", tab.text)
+    await post_part(tab, "answer", **tab.choice("as the quantity"))
+    await post_part(tab, "book")
+    assert await client.available("MUG") == 7
+
+
+@pytest.mark.parametrize("further", ["", ",Cashier"])
+async def test_layout_with_receipt_numbers_does_not_stop_a_file_without_them(client, tab, further):
+    await client.receive({"MUG": 10})
+    await tab.upload("Receipt,Item code,Qty\nR1,MUG,1\n", "orders")
+    await tab.form("book").submit(tab)
+    await tab.upload(f"Item code,Qty{further}\nMUG,2\n", "orders")
+    await post_part(tab, "answer", **tab.choice("without order numbers"))
+    await tab.form("book").submit(tab)
+    assert await client.available("MUG") == 7
 
 
 async def test_time_that_an_outage_adds_to_the_form_is_no_change(tab, monkeypatch):

@@ -140,10 +140,10 @@ async def test_ambiguous_order_dates_are_not_preselected(tab, date):
 
 
 @pytest.mark.parametrize("is_declined", [False, True])
-async def test_names_are_preselected(client, tab, is_declined):
+async def test_names_are_offered(client, tab, is_declined):
     await preview(tab, "Code,Product,Cost,Price,In stock\nPOT,Tea pot,2,5,7\n", "set")
-    if is_declined:
-        await tab.form("answer").submit(tab, **tab.choice("Ignore the column"))
+    label = "Ignore the column" if is_declined else "as the name"
+    await tab.form("answer").submit(tab, **tab.choice(label))
     await tab.form("book").submit(tab)
     assert (await client.get_item("POT")).name == ("" if is_declined else "Tea pot")
     assert (await client.level("POT")).on_hand == 7

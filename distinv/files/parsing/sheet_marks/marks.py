@@ -60,5 +60,5 @@ class Marks:
         self.merged[area.first_row].append(area)
 
     def hide(self, row: int) -> None:
-        """Record a hidden row. It is still imported, so the report must mention it."""
+        """Record a row that is hidden or filtered out."""
         self.hidden.append(range(row, row + 1))

@@ -1,1 +1,0 @@
-"""Code that only stored data of earlier releases needs. Each module names that data."""
