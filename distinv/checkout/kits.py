@@ -46,6 +46,12 @@ async def read_former_parts(backend: Backend, sku: str, order: Order) -> set[str
     return set()
 
 
+async def read_deleted_parts(backend: Backend, sku: str) -> set[str]:
+    """Return the parts of the deleted kit that had an unknown SKU, if the history has one."""
+    # The whole history counts, because an order's reservations may have changed since the deletion.
+    return set(await deleted_parts(backend.cluster_of(sku), 0, sku))
+
+
 def in_parts(statement: Statement, kits: Kits, shipped: Basket = ()) -> Statement:
     """Replace the kits, except for the units that were `shipped` before their item became one."""
     if not kits:

@@ -238,6 +238,36 @@ def test_former_kit_is_not_booked_for_an_order_that_has_shipped_its_parts(store,
     assert not answer(checkout, "shipped", {"CAN": 26, "MUG": 1})
 
 
+def test_parts_of_a_deleted_kit_stay_reserved_until_its_parcel_is_booked(store, checkout):
+    basket = {"CASE": 2, "CAN": 1, "MUG": 1}
+    checkout.reserve(1, basket)
+    store.delete_item("CASE")
+    for _ in range(2):
+        with pytest.raises(UnknownItem, match="'CASE' is a deleted kit"):
+            answer(checkout, "shipped", basket)
+        assert (cans(store), net(store)) == ((99, 48), 4)
+    store.put_item("CASE", components={"CAN": 24})
+    assert answer(checkout, "shipped", basket) == ["1"]
+    assert (cans(store), net(store)) == ((51, 0), 4)
+
+
+def test_parts_of_a_deleted_kit_stay_reserved_although_none_has_moved(store, checkout):
+    store.put_item("TRAY", components={"CAN": 6})
+    checkout.reserve(1, {"TRAY": 1})
+    store.delete_item("TRAY")
+    with pytest.raises(UnknownItem, match="'TRAY' is a deleted kit"):
+        answer(checkout, "shipped", {"TRAY": 1})
+    assert cans(store) == (100, 6)
+
+
+def test_deleted_kit_keeps_no_other_item_reserved(store, checkout):
+    checkout.reserve(1, CASE | {"MUG": 1})
+    store.delete_item("CASE")
+    with pytest.raises(UnknownItem):
+        answer(checkout, "shipped", CASE | {"BAG": 1})
+    assert (cans(store), store.level("MUG").committed) == ((100, 24), 0)
+
+
 def test_units_that_left_before_their_item_became_a_kit_stay_as_they_are(store, checkout, clock):
     store.put_item("TRAY")
     store.receive({"TRAY": 2})

@@ -11,7 +11,7 @@ from distinv.inventory.database.replay import StoredReplay
 from distinv.inventory.ledger.ledger_outlines import has_kind
 from distinv.inventory.ledger.ledger_table import measure_in
 from distinv.inventory.protocol.history import Effect, Kind, decode_effects
-from distinv.inventory.protocol.outcomes import ItemRow
+from distinv.inventory.protocol.outcomes import ItemRow, PartSet
 from distinv.inventory.protocol.queries import EntryKey, Measure
 from distinv.inventory.state.tables import Tables
 
@@ -39,8 +39,15 @@ def former_item(tables: Tables, sku: str, seq: int) -> ItemRow | None:
     unit, scale = measures.pop() if measures else _measure_before(tables, sku, first_seq)
     deleted = [item for kind, item in changes if kind == Kind.DELETE_ITEM]
     name = deleted[0].name if deleted else ""
-    part_set = deleted[0].part_set if deleted else None
+    part_set = _last_part_set(deleted[0]) if deleted else None
     return ItemRow(sku, name, unit, scale, {}, False, 0, part_set=part_set)
+
+
+def _last_part_set(deleted: ItemRow) -> PartSet | None:
+    """Return the parts of a deleted kit. Its `part_set` is recorded only if they have moved."""
+    if deleted.part_set is None and deleted.components:
+        return PartSet(tuple([sku for sku, _ in deleted.components]), deleted.version)
+    return deleted.part_set
 
 
 def _changes_of(sku: str, effects: Iterable[Effect]) -> list[tuple[int, ItemRow]]:
