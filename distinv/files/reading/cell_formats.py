@@ -199,9 +199,10 @@ class NumberFormat:
         self.given = given
         self.expected = ""
         """The layout's mark. A file that contradicts it makes `1,250` ambiguous again."""
+        self.needs_own_mark = False
+        """Whether `expected` is too uncertain to settle `1,250` in a file that shows no mark."""
         self._quantity_marks: set[str] = set()
         self._price_marks: set[str] = set()
-        self._ambiguous_quantity = ""
 
     def note(self, text: str) -> None:
         """Record the decimal separator used by a cell in the quantity column.
@@ -212,8 +213,6 @@ class NumberFormat:
         mark = None if found is None else decimal_separator_of(found["body"])
         if mark:
             self._quantity_marks.add(mark)
-        elif mark is None and found is not None:
-            self._ambiguous_quantity = text
 
     def note_prices(self, cells: Iterable[Any]) -> None:
         """Record the decimal separators of the prices that have two decimal places.
@@ -229,17 +228,13 @@ class NumberFormat:
         if self.given:
             return self.given
         marks = self._quantity_marks or self._price_marks
+        if not marks and self.needs_own_mark:
+            return ""
         if not self._quantity_marks and self.expected in marks:
             return self.expected  # Prices with both marks do not contradict the layout.
         if self.expected:
             marks = marks | {self.expected}
         return min(marks) if len(marks) == 1 else ""
-
-    @property
-    def settled_by_layout(self) -> str:
-        """A quantity like `2.000` that only the layout explains, to cite in a warning, or ""."""
-        has_own_mark = self.given or self._quantity_marks or self._price_marks
-        return self._ambiguous_quantity if self.expected and not has_own_mark else ""
 
     @property
     def prices_mislead(self) -> bool:

@@ -163,7 +163,6 @@ class CheckedTable(WatchedTable):
         if self._usable_rows.has_rows:
             self._default_location.check()
         self._doubt_guessed_unit()
-        self._warn_of_borrowed_decimal()
 
     def _new_columns_in_file(self) -> list[str]:
         """Return the file's columns that only an unattended import has put into the layout."""
@@ -200,19 +199,6 @@ class CheckedTable(WatchedTable):
             if {"charge", "cancelled", "skip"}.isdisjoint(map(meaning_of, words)):
                 return False
         return True
-
-    def _warn_of_borrowed_decimal(self) -> None:
-        """Say so if only an earlier file tells whether `2.000` is two or two thousand."""
-        number = self.number_format.settled_by_layout
-        if not number or self.has_handwritten_layout or self.layout.is_decision("decimal"):
-            return
-        note = Message(
-            "{number!r:.60} was read with the decimal mark {mark!r} of an earlier file, because "
-            "this file does not show its own",
-            number=number,
-            mark=self.number_format.expected,
-        )
-        self.notes.append(note)
 
     def _has_only_a_remark(self) -> bool:
         """Return whether the only row is like `No records found`, the export of a quiet day."""

@@ -53,8 +53,9 @@ class Evidence:
         self._unsellable = set(map(folded, table.unsellable))
         self._columns: dict[str, ColumnSummary] = {}
         self._chunks: dict[RowReader, _Chunk] = {}
-        # An adjustment's reason is evidence too, and so is a key that a JSON object omits.
-        self._needs_every_row = table.kind == "adjust" or table.is_json
+        # The reason of a change is evidence too, and so is a key that a JSON object omits.
+        has_texts = bool(table.heading_for("reason") or table.heading_for("note"))
+        self._needs_every_row = (table.wanted.subject == "changes" and has_texts) or table.is_json
 
     def add(self, reader: RowReader, cells: Sequence[Any], values: dict[str, Any]) -> None:
         """Add a row: all of its `cells`, and the `values` that the import reads from them."""
@@ -151,7 +152,7 @@ class Evidence:
             return False
         if self._file.wanted.subject == "stock" and _is_sales_report(headings):
             return False
-        return column.label not in (column.heading_for("reason"), column.heading_for("note"))
+        return not column.is_read_as_text
 
     def _suspicion(self, column: ColumnSummary) -> Question | None:
         """Ask about a column whose values would matter under the right heading."""
@@ -215,9 +216,9 @@ class Evidence:
         return not self._unsellable.issuperset(map(folded, locations))
 
     def _watched_positions(self, columns: Columns) -> list[int]:
-        """Return the columns to judge: the unused ones, and an adjustment's guessed texts."""
+        """Return the columns to judge: the unused ones, and the guessed texts of changes."""
         positions = list(columns.unused)
-        if self._file.kind == "adjust":  # A reason such as "sale" is a direction too.
+        if self._file.wanted.subject == "changes":  # "Sale" and "to follow" are directions too.
             for role in ("reason", "note"):
                 if role not in columns.mapped:
                     positions += columns.cells.get(role, ())

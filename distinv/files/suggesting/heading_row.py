@@ -241,20 +241,15 @@ def _by_listed_roles(listed: Sequence[str], source: Rows, blank: GuessedTable) -
         raise InvalidRequest(text)
     headings = [role or f"column {number}" for number, role in enumerate(roles, 1)]
     columns = Columns(headings, wanted, mapped=set(roles))
-    notes = list(blank.notes)
     for role in dict.fromkeys(filter(None, roles)):
         positions = [position for position, other in enumerate(roles) if other == role]
         if len(positions) > 1 and role not in (*SEVERAL, "variant", "lot"):
-            positions = positions[-1:]  # Existing jobs rely on the last column.
-            text = Message(
-                "{role} is listed more than once, and only its last column was read",
-                role=term(role),
-            )
-            notes.append(text)
+            text = Message("{role} is listed more than once; ignore all but one", role=term(role))
+            raise InvalidRequest(text)
         columns.assign(role, *positions)
     has_scans = bool(wanted.amount) and wanted.amount not in roles
     layout = evolve(blank.layout, heading_row=0, scans=has_scans)
-    return evolve(blank, layout=layout, source=source, columns=columns, notes=notes)
+    return evolve(blank, layout=layout, source=source, columns=columns)
 
 
 # --- unknown headings -------------------------------------------------------------------------

@@ -15,7 +15,7 @@ from distinv.files.suggesting import places
 from distinv.files.suggesting.columns import competition
 from distinv.files.suggesting.headings import matches
 from distinv.files.suggesting.summaries import ColumnSummary, FileSummary
-from distinv.files.suggesting.topics import topic_of
+from distinv.files.suggesting.topics import RECIPIENTS, topic_of
 from distinv.files.words import flag_of
 from distinv.model import MAIN, Question
 
@@ -58,7 +58,10 @@ def ask_per_location(candidates: Sequence[ColumnSummary], file: FileSummary) -> 
 def ask_if_location(column: ColumnSummary, file: FileSummary) -> Question | None:
     """Ask about a column whose heading and values say that it names each line's location."""
     names = _existing_names(column, file)
-    if column.subject == "place":
+    if file.kind == "receive" and RECIPIENTS.matches(column.label):
+        # A single unknown value is the shop's own address.
+        holds_locations = not file.has_locations and len(column.words) > 1
+    elif column.subject == "place":
         is_website = any("://" in value or "www." in value for value in column.signs_by_value)
         holds_locations = bool(names) or (not is_website and _could_change_location(column, file))
     elif column.is_from_system:

@@ -9,7 +9,7 @@ from itertools import pairwise
 
 from distinv._util.messages import Message
 from distinv.files.questions import answer
-from distinv.files.suggesting.topics import PLACES, topic_of
+from distinv.files.suggesting.topics import PLACES, RECIPIENTS, topic_of
 from distinv.files.words import HEADING_CHARS, heading_of, words_for
 from distinv.model import MAIN, Answer
 
@@ -104,6 +104,9 @@ def section_place(cells: Sequence[object], locations: Sequence[str]) -> str:
         return ""
     title = ":".join(texts)
     existing = _branches_by_words(tuple(locations))
+    label, _, name = title.partition(":")
+    if RECIPIENTS.matches(label):
+        return existing.get(_words(name), "")
     return existing.get(_words(title)) or labeled_place(title)
 
 

@@ -13,7 +13,7 @@ from distinv.files.suggesting.losses import LOSSES
 from distinv.files.suggesting.missing_columns import DATE
 from distinv.files.suggesting.statuses import meaning_of, meaning_of_flag
 from distinv.files.suggesting.summaries import ColumnSummary, FileSummary
-from distinv.files.suggesting.topics import REVERSALS, mentions, subject_of
+from distinv.files.suggesting.topics import REVERSALS, mentions, says_not_arrived, subject_of
 from distinv.files.words import STOCKLESS, flag_of, heading_of, words_for, words_in
 from distinv.model import Question
 
@@ -125,6 +125,8 @@ def _may_give_direction(column: ColumnSummary, file: FileSummary) -> bool:
     may_be_outstanding = file.kind == "receive" and not column.reads_arrived_units
     if may_be_outstanding and _has_outstanding_lines(column):
         return True
+    if file.kind == "receive" and column.is_read_as_text:
+        return False
     if file.lacks_signs and _names_losses(column):
         return True
     if column.subject == "label":
@@ -138,9 +140,7 @@ def _may_give_direction(column: ColumnSummary, file: FileSummary) -> bool:
 
 def _names_losses(column: ColumnSummary) -> bool:
     """Return whether an ignored column has a word like "broken". `losses` judges the reasons."""
-    if column.label in (column.heading_for("reason"), column.heading_for("note")):
-        return False
-    return any(map(LOSSES.occurs_in, column.words))
+    return not column.is_read_as_text and any(map(LOSSES.occurs_in, column.words))
 
 
 def _label_gives_direction(column: ColumnSummary, file: FileSummary) -> bool:
@@ -156,6 +156,8 @@ def _label_gives_direction(column: ColumnSummary, file: FileSummary) -> bool:
 
 def _has_unclear_kinds(column: ColumnSummary, file: FileSummary) -> bool:
     """Return whether a `Type` or `Status` has words that cannot be assumed to add stock."""
+    if column.subject == "marker":  # Two unknown words, such as `I` and `O`, may be in and out.
+        return file.lacks_signs and len(column.words) == 2
     if column.subject not in ("kind", "status"):
         return False
     if file.has_negatives:  # The signs give the direction.
@@ -203,7 +205,7 @@ def _has_outstanding_lines(column: ColumnSummary) -> bool:
     if column.subject in ("marker", "") and "shipped" in map(subject_of, column.words):
         return any(mentions(word, "mark_not_arrived") or _is_open(word) for word in column.words)
     if column.subject != "status":
-        return any(map(words_for("topic_shortfall").matches, column.words))
+        return any(map(_says_outstanding, column.words))
     for word in column.words:
         if (
             mentions(word, "mark_on_order", "mark_not_arrived")
@@ -212,6 +214,11 @@ def _has_outstanding_lines(column: ColumnSummary) -> bool:
         ):
             return True
     return False
+
+
+def _says_outstanding(remark: str) -> bool:
+    """Return whether a remark is like "4 to follow", and unlike "invoice to follow"."""
+    return words_for("topic_shortfall").matches(remark) or says_not_arrived(remark)
 
 
 def marks_defects(column: ColumnSummary) -> bool:

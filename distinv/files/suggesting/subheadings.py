@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Sequence
 from typing import Any
 
@@ -14,16 +13,12 @@ from distinv.files.reading.cell_formats import is_blank, is_total, number_of
 from distinv.files.reading.row_reader import Row
 from distinv.files.reading.table import Table
 from distinv.files.suggesting.places import section_place
-from distinv.files.suggesting.topics import subject_of
-from distinv.files.words import words_for
+from distinv.files.suggesting.topics import says_not_arrived, subject_of
 from distinv.model import Question
 
 _TEXTS_MAX = 20
 """Number of different texts that are asked about at a time."""
 _TEXT_CHARS = 100
-_PHRASE_END = re.compile(r"[,;:.()/–]| - ")
-_NOT_ARRIVED = words_for("mark_not_arrived")
-_AROUND = words_for("around_not_arrived").keys
 _SUFFIX = " (subheading)"
 """This keeps an answer about the text `Cancelled` from redefining the status `Cancelled`."""
 _SKIPPED = Message("below a text whose lines are skipped")
@@ -46,6 +41,10 @@ class Subheadings:
         self._last_booked_line = 0
         self._unknown: dict[str, int] = {}
         """The first line of each text without an answer."""
+        if self._may_have_texts and table.above:
+            title = table.above[-1]
+            if self._excludes_lines(text := _joined(title.cells)):  # Other titles are harmless.
+                self._note(text, title.line, is_location=False)
 
     def read(self, row: Row, cells: Sequence[Any]) -> Row:
         """Return the row, marked as skipped if an answer excludes the lines below its text."""
@@ -77,7 +76,7 @@ class Subheadings:
     def _text_in(self, row: Row, cells: Sequence[Any]) -> str:
         """Return the text of a line that is about no item, or else ""."""
         filled = [str(cell).strip() for cell in cells if not is_blank(cell)]
-        text = ", ".join(filled)[:_TEXT_CHARS].strip()
+        text = _joined(filled)
         sku = str(row.values.get("sku", ""))
         if self._excludes_lines(sku or text):
             return text
@@ -104,10 +103,7 @@ class Subheadings:
         """Return whether a text is recognized. Like a heading, it must have only known words."""
         if self._table.kind == "orders":
             return subject_of(text) in ("void", "return") and not self._table.heading_for("status")
-        if self._table.kind != "receive":
-            return False
-        phrases = [phrase for phrase in _PHRASE_END.split(text) if _NOT_ARRIVED.occurs_in(phrase)]
-        return any(_AROUND.issuperset(_NOT_ARRIVED.others_in(phrase)) for phrase in phrases)
+        return self._table.kind == "receive" and says_not_arrived(text)
 
     def _names_location(self, cells: Sequence[Any]) -> bool:
         """Return whether `DefaultLocationCheck` is responsible for a line with these cells."""
@@ -156,3 +152,9 @@ class Subheadings:
         key = text + _SUFFIX
         answers = [answer(label, statuses={key: meaning}) for meaning, label in labels.items()]
         return Question("line", text, cause, tuple(answers))
+
+
+def _joined(cells: Sequence[Any]) -> str:
+    """Return the text of a line, by which an answer refers to it."""
+    filled = [str(cell).strip() for cell in cells if not is_blank(cell)]
+    return ", ".join(filled)[:_TEXT_CHARS].strip()

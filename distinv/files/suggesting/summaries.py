@@ -121,6 +121,11 @@ class ColumnSummary:
         return mentions(self.quantity_heading, "topic_shipped", "topic_received")
 
     @property
+    def is_read_as_text(self) -> bool:
+        """Whether the column is the reason or the note."""
+        return self.label in (self.heading_for("reason"), self.heading_for("note"))
+
+    @property
     def is_from_system(self) -> bool:
         """Whether the file is the export of a known shop system."""
         return self.columns.system is not None

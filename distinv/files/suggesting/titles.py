@@ -13,7 +13,7 @@ from distinv.files.questions import answer, asking
 from distinv.files.reading.cell_formats import folded
 from distinv.files.reading.table import Table
 from distinv.files.suggesting.places import labeled_place, resembles, sheet_place
-from distinv.files.suggesting.topics import PLACES
+from distinv.files.suggesting.topics import PLACES, RECIPIENTS
 from distinv.files.words import HEADING_CHARS, heading_of, words_for, words_in
 from distinv.model import MAIN, Answer, Question
 
@@ -61,12 +61,8 @@ def check_location(table: Table, sheet: str, earlier: str = "") -> None:
         name = mention.names[0]
         if folded(name) == folded(booked) or table.layout.titles.get(name) == booked:
             continue
-        question = mention.question(booked, table)
-        # A sheet such as `Paper Depot` often names the supplier of a delivery.
-        may_locate = mention.is_recognized or _follows_titles(table) or table.kind == "set"
-        if may_locate and _contradicts(mention, booked, table):
-            raise asking(question)
-        table.notes.append(question.text)
+        if _may_locate(mention, table):
+            raise asking(mention.question(booked, table))
 
 
 def _without_outweighed(mentions: list[Mention], booked: str) -> list[Mention]:
@@ -101,26 +97,15 @@ def _confirm_earlier(table: Table, earlier: str, mentions: list[Mention]) -> Non
     raise asking(_question(text, [earlier, MAIN], table))
 
 
-def _contradicts(mention: Mention, booked: str, table: Table) -> bool:
-    """Return whether the mention of another location needs an answer, or only earns a note.
-
-    A title such as `Delivery from south` need not say where the goods are, so it does not outweigh
-    a location that a person chose, or may have chosen.
-    """
-    layout = table.layout
-    entry = f"columns.{quantity_label(table)}"
-    knows_answers = layout.is_guess(entry) or layout.is_decision(entry)
-    is_default = not table.location and not table.columns.by_location
-    if is_default and (knows_answers or table.given_layout is None):
-        return True  # Nobody has chosen a location.
-    may_locate = mention.is_explicit or table.kind == "set"
-    if _follows_titles(table) or (layout.titles and may_locate):
-        return True  # These files name their location, and now it is another.
-    if not knows_answers and booked == MAIN and not is_default:
-        return False  # `on_hand@main` has no other use than to answer this question.
-    if mention.names[0] not in table.locations or booked in mention.names:
+def _may_locate(mention: Mention, table: Table) -> bool:
+    """Return whether the mention of another location may say where the goods are."""
+    if table.kind == "set" or _follows_titles(table):
+        return True
+    if not mention.is_recognized:  # A sheet such as `Paper Depot` often names the supplier.
         return False
-    return may_locate
+    # A title such as `Delivery from south` does not outweigh a location that a person chose.
+    is_chosen = bool(table.location or table.columns.by_location)
+    return mention.is_explicit or not is_chosen
 
 
 def _follows_titles(table: Table) -> bool:
@@ -227,10 +212,12 @@ def _states_location(text: str, name: str) -> bool:
     """
     parts = [part for part in text.split(":") if part.strip()]
     for label, value in pairwise(parts):
-        if heading_of(label) in PLACES and _spaced(name) in _spaced(value):
+        announces_place = heading_of(label) in PLACES or RECIPIENTS.matches(label)
+        if announces_place and _spaced(name) in _spaced(value):
             return True
     before, found, after = _spaced(text).partition(_spaced(name))
-    return bool(found) and PLACES.issuperset([*before.split(), *after.split()])
+    has_only_places = PLACES.issuperset([*before.split(), *after.split()])
+    return bool(found) and (has_only_places or RECIPIENTS.occurs_in(before))
 
 
 def _locations_in(text: str, table: Table, *, is_sheet: bool) -> list[str]:

@@ -69,6 +69,10 @@ _TOPICS: tuple[tuple[Topic, tuple[str, ...]], ...] = (
 """The words that hint at each topic, in the order of precedence."""
 
 PLACES = words_for("topic_place").keys
+RECIPIENTS = words_for("topic_recipient")
+_NOT_ARRIVED = words_for("mark_not_arrived")
+_AROUND_NOT_ARRIVED = words_for("around_not_arrived").keys
+_PHRASE_END = re.compile(r"[,;:.()/–]| - ")
 
 
 @lru_cache(2_048)
@@ -129,6 +133,12 @@ def topic_of(heading: str) -> Topic:
 def mentions(text: str, *meanings: str) -> bool:
     """Return whether a text has a word with one of these meanings."""
     return any(words_for(meaning).occurs_in(text) for meaning in meanings)
+
+
+def says_not_arrived(text: str) -> bool:
+    """Return whether a text is like `Rest to follow`. Its phrase must have only known words."""
+    phrases = [phrase for phrase in _PHRASE_END.split(text) if _NOT_ARRIVED.occurs_in(phrase)]
+    return any(_AROUND_NOT_ARRIVED.issuperset(_NOT_ARRIVED.others_in(phrase)) for phrase in phrases)
 
 
 def names_price(heading: str) -> bool:

@@ -190,6 +190,10 @@ def test_doubt_is_reported_until_it_is_answered(run, kind, text, caplog):
     ("kind", "text", "label", "stock"),
     [
         ("receive", "SKU,Qty,To follow / CUP,10,4", "subtract it", {"CUP": 56}),
+        ("receive", "SKU,Qty,To follow / CUP,10,10 / JUG,3,", "subtract it", {"JUG": 53}),
+        ("receive", "To follow / SKU,Qty / CUP,3", "skip", {}),
+        ("receive", "SKU,Qty / CUP,7 / Deliver to: harbour,", "'main'", {"CUP": 57}),
+        ("receive", "SKU,Qty,Deliver to / CUP,7,Ann / JUG,1,Bo", "ignore", {"CUP": 57, "JUG": 51}),
         ("receive", "SKU,Qty,Qty 2 / CUP,7,6", "as the quantity", {"CUP": 56}),
         ("receive", "SKU,Qty,Previously delivered / CUP,7,6", "ignore", {"CUP": 57}),
         ("receive", "SKU,Qty,Packed / CUP,7,6", "as the quantity", {"CUP": 56}),
@@ -230,6 +234,10 @@ def test_truthful_answer_gives_the_right_stock_and_is_saved(run, kind, text, lab
     ("kind", "text", "stock"),
     [
         ("receive", "SKU,Ordered,Delivered,Back order,Value / CUP,9,7,2,70", 57),
+        ("receive", "SKU,Ordered,Delivered,To follow / CUP,9,7,2", 57),
+        ("receive", "SKU,Delivered,Note / CUP,7,2 to follow", 57),
+        ("receive", "SKU,Qty,Note / CUP,3,invoice to follow / CUP,4,damaged box", 57),
+        ("receive", "SKU,Qty,Deliver to / CUP,3,1 High Street / CUP,4,1 High Street", 57),
         ("receive", "SKU,Received,Shipped / CUP,7,8", 57),
         ("set", "SKU,Stock,Reserved,Available,Min / CUP,7,2,5,3", 7),
         ("adjust", "SKU,Qty,Reason / CUP,3,found", 53),
@@ -239,6 +247,22 @@ def test_truthful_answer_gives_the_right_stock_and_is_saved(run, kind, text, lab
 )
 def test_ordinary_file_asks_nothing(run, kind, text, stock):
     assert run(kind, text)[1] == {"CUP": stock}
+
+
+@pytest.mark.parametrize(
+    ("kind", "heading", "values", "meanings", "stock"),
+    [
+        ("receive", "To follow", ("yes", "no"), ("skip", "in"), {"JUG": 53}),
+        ("receive", "Note", ("to follow", "fragile"), ("skip", "in"), {"JUG": 53}),
+        ("receive", "", ("rest to follow", "fragile"), ("skip", "in"), {"JUG": 53}),
+        ("adjust", "Way", ("O", "I"), ("out", "in"), {"CUP": 43, "JUG": 53}),
+    ],
+)
+def test_words_beside_the_quantity_are_asked_about(run, kind, heading, values, meanings, stock):
+    text = "SKU,Qty,{} / CUP,7,{} / JUG,3,{}".format(heading, *values)
+    read = question_of(run, kind, text).answers[0]
+    statuses = dict(zip(values, meanings, strict=True))
+    assert run(kind, text, **read.options, statuses=statuses)[1] == stock
 
 
 def test_chosen_column_of_breakages_is_still_asked_about(run):

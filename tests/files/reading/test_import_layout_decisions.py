@@ -89,6 +89,9 @@ PRICED = "SKU\tQty\tPrice\nRICE\t{} kg\t{}".format
         (["Week 1", "Week 2"], {"sheet": "Week 2"}, ["Week 1", "Week 2", "Week 3"]),
         (PRICED("1.5", "4.50"), {}, PRICED("1.250", "4,50")),
         ("SKU,Qty\nRICE,1.5 kg", {}, "SKU;Qty\nRICE;1.250 kg"),
+        ("SKU;Qty\nCUP;1.00", {}, "SKU;Qty\nCUP;2.000"),
+        (CUPS, AT_NORTH, f"Deliver to south\n{CUPS}"),
+        (CUPS, {"columns": {"Qty": "quantity@main"}}, f"Deliver to: north\n{CUPS}"),
         ("sku,quantity\nRICE,1.5", {}, "sku,quantity\nRICE,1500"),
         ("Nr,Code\n1,CUP\n2,CUP\n3,CUP", {}, "Nr,Code\n7,CUP\n2,CUP"),
     ],
@@ -112,7 +115,7 @@ def test_contradiction_is_asked_about_once(
     [
         (CUPS, {}, "SKU,Qty,Price,Description\nCUP,1,4.50,Blue cup"),
         (CUPS, AT_NORTH, f"Delivery from south\n{CUPS}"),
-        (f"north\n{CUPS}", {"columns": {"Qty": "quantity@main"}}, f"north\n{CUPS}"),
+        ("SKU;Qty\nCUP;1,00", {}, "SKU;Qty\nCUP;2,000"),
         ("SKU,Qty,City\nCUP,1,Leeds", {}, "SKU,Qty,City\nCUP,1,north\nCUP,2,York"),
         (f"From south\n{CUPS}", {"columns": {"Qty": "quantity@main"}}, f"From north\n{CUPS}"),
         (f"Store: north\n{CUPS}", AT_NORTH, f"Store: north\nSouth Coast Ltd\n{CUPS}"),
@@ -160,6 +163,18 @@ def test_old_layout_stops_at_a_plain_contradiction(
     job.forget_origins()
     with pytest.raises(AnswerNeeded):
         job.run(second, kind)
+
+
+def test_old_layout_asks_once_about_a_title_that_names_another_location(job: Job) -> None:
+    titled = f"north\n{CUPS}"
+    at_main = {"Qty": "quantity@main"}
+    job.run(titled, columns=at_main)
+    job.run(titled)
+    job.forget_origins()
+    with pytest.raises(AnswerNeeded, match="north"):
+        job.run(titled)
+    job.run(titled, columns=at_main)
+    assert job.run(titled).totals == {"main": {"each": 1}}
 
 
 def test_handwritten_ignore_is_obeyed(job: Job) -> None:
@@ -315,13 +330,6 @@ def test_day_of_orders_with_only_fees_gets_a_note(job: Job) -> None:
     assert "no line has a SKU" in " ".join(job.run(f"{headings}#2,paid,1,Tip,", "orders").notes)
 
 
-@pytest.mark.parametrize("decimal", [None, "."])
-def test_number_that_depends_on_a_guessed_mark_gets_a_note(job: Job, decimal: str | None) -> None:
-    job.run("SKU;Qty\nCUP;1.00", decimal=decimal)
-    notes = " ".join(job.run("SKU;Qty\nCUP;2.000").notes)
-    assert ("earlier file" in notes) == (decimal is None)
-
-
 def test_answer_for_negative_lines_outranks_the_plain_one(job: Job) -> None:
     job.path.write_text("SKU,Qty,Direction\nCUP,-3,Move\nCUP,2,Move")
     statuses: Any = {"Move": "skip", "Move (negative)": "out"}
@@ -338,9 +346,11 @@ def test_plain_answer_outranks_a_guess_for_negative_lines(job: Job) -> None:
 def test_role_that_is_listed_twice_is_not_dropped_silently(job: Job) -> None:
     job.path.write_text("A1,CUP,9,1,cancelled,paid\nA2,CUP,9,2,shipped,paid")
     columns = ["reference", "sku", "quantity", "quantity", "status", "status"]
-    report = job.store.import_file(job.path, kind="orders", columns=columns)
+    with pytest.raises(InvalidRequest, match="quantity is listed more than once"):
+        job.store.import_file(job.path, kind="orders", columns=columns)
+    columns[2] = ""
+    job.store.import_file(job.path, kind="orders", columns=columns)
     assert job.store.level("CUP").on_hand == 98
-    assert "more than once" in " ".join(report.notes)
 
 
 def test_sheet_of_a_new_branch_is_not_taken_for_a_supplier(job: Job) -> None:

@@ -400,7 +400,7 @@ PLAIN: dict[str, tuple[str, dict[str, int]]] = {
 def test_import_takes_unusual_but_valid_names_literally(
     goods: CheckedStore, tmp_path: Path, case: tuple[str, dict[str, int]]
 ) -> None:
-    for name in ("NA", "note"):
+    for name in ("NA", "note", "1"):
         goods.put_location(name)
     goods.put_item("PAD ")
     before = stock(goods)
