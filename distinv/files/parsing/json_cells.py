@@ -358,6 +358,5 @@ class _Outline:
             parent = path[:-1]
             encloses_list = parent == list_path[: len(parent)]
             key = path[-1] if encloses_list else ".".join(path)
-            printable = key.encode(errors="backslashreplace").decode()  # JSON allows surrogates.
-            around.setdefault(printable, value)
+            around.setdefault(key, value)
         return around
