@@ -25,9 +25,7 @@ ALREADY_IN_STOCK = "already_in_stock"
 """The kind of doubt about the lines of one file, of which a layout records nothing."""
 COUNTED_CANCELLATIONS = "counted_cancellations"
 """The subject of such a doubt if this option answers it. Only an explicit answer is saved."""
-REPEATED_SALES = "repeated_sales"
-"""The kind of doubt about lines without order numbers that another file may have booked."""
-ABOUT_LINES = (ALREADY_IN_STOCK, REPEATED_SALES)
+ABOUT_LINES = (ALREADY_IN_STOCK,)
 """The kinds of doubt that a confirmed layout does not answer for the next file."""
 
 ABOUT_ITEMS = (UNUSED_NAMES, UNUSED_BARCODES, POSSIBLE_BARCODES)

@@ -46,6 +46,7 @@ async def test_sample_upload_and_its_correction_book_each_row_once(tmp_path, mon
             assert "Download the rejected lines" in result
             assert "Import id" in result
             await tab.upload(dedent(correction), "receive")
+            await tab.press("Update the preview", **tab.choice("Book the difference"))
             await tab.press("Book the file")
         assert await client.available("MUG") == 12
         assert await client.available("PLATE") == 30

@@ -7,12 +7,17 @@ from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 from typing import Any, NamedTuple
 
+from attrs import evolve
+
+from distinv.api import query_builders
 from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
-from distinv.api.history.entries import ledger_as_booked, search_each
-from distinv.api.paging import PAGE_ROWS
+from distinv.api.history.entries import ledger_as_booked
+from distinv.api.many_lists import rows_of_each
+from distinv.api.paging import PAGE_ROWS, pages
 from distinv.files.booking.marks import ImportMark, read_mark, undo_reference
 from distinv.files.booking.senders import Senders
+from distinv.inventory.protocol.kits import Kits
 from distinv.inventory.protocol.level_key import LevelKey
 from distinv.model import LedgerEntry
 
@@ -87,11 +92,40 @@ async def rows_in(backend: Backend, entries: Sequence[LedgerEntry]) -> list[Book
         sender = await senders.of(entry)
         if sender.writes_marks or sender.import_id == import_id:
             import_ids.add(import_id)
-    undos = await search_each(backend, [{"reference": undo_reference(each)} for each in import_ids])
-    undo_seqs = {entry.seq for entry in undos}
-    others = [entry for entry in entries if entry.reverses and entry.seq not in undo_seqs]
+    undos = await entries_of(backend, [{"reference": undo_reference(each)} for each in import_ids])
     rows = [row for row in rows if row.mark.import_id in import_ids]
-    return _without_reversed(rows, [*undos, *others])
+    return _without_reversed(rows, await _reversals_in(backend, [*undos, *entries]))
+
+
+async def entries_of(backend: Backend, filters: Iterable[Mapping[str, Any]]) -> list[LedgerEntry]:
+    """Return the entries for each set of filters, including reversals that inherit a reference."""
+    ledgers = [partial(ledger_as_booked, **each) for each in filters]
+    return [entry async for _, entry in rows_of_each(backend, ledgers)]
+
+
+async def _reversals_in(backend: Backend, entries: Iterable[LedgerEntry]) -> list[LedgerEntry]:
+    """Read the commands of reversals again, because only their facts say what they reverse."""
+    commands = {
+        (backend.cluster_of(entry.sku), entry.seq) for entry in entries if entry.kind == "reverse"
+    }
+    reversals: list[LedgerEntry] = []
+    for cluster, seq in commands:
+        async for page in pages(cluster, partial(query_builders.ledger, since=seq, until=seq)):
+            reversals += page
+    return reversals
+
+
+def with_parts(rows: Iterable[BookedRow], kits: Kits) -> list[BookedRow]:
+    """Replace the items that have become kits by their parts, as the rows of a file have them."""
+    replaced = []
+    for row in rows:
+        if row.entry.sku not in kits:
+            replaced.append(row)
+            continue
+        for sku, units in kits[row.entry.sku]:
+            entry = evolve(row.entry, sku=sku, delta=units * row.entry.delta)
+            replaced.append(BookedRow(entry, row.mark, units * row.units))
+    return replaced
 
 
 def _marked(entries: Iterable[LedgerEntry]) -> list[BookedRow]:

@@ -51,7 +51,7 @@ The code uses these words:
   only a warning in the report.
 
 On a first reading, skip the modules for special cases: `archive` and `move` (old history is gone),
-`overlaps`, `booked_lines`, `sale_times`, `partial_days` and `undated_reports` (unnumbered files),
+`undated_reports` (unnumbered files),
 `restocking` and `timed_lines` (physical counts), and `repetitions`, `removed_lines`, `readings`,
 `shipped_cancellations` and `unlisted` (unusual exports).
 Leave `reversals`, which follows a sale through reversals of its reversals, until last.

@@ -34,7 +34,7 @@ def day_of(date: object, statuses: dict[str, object]) -> str:
 def with_clock(day: str, written: str) -> str:
     """Put the whole written time into a `day`, for a sale that has no number to identify it."""
     text = re.sub("[();]", "", written[:CELL_CHARS_MAX])
-    # The result goes into a ledger note, from which `sale_time` must be able to read it again.
+    # The result goes into a ledger note, from which `moment_of` must be able to read it again.
     if not day or not text.isprintable() or not is_time(text):
         return day
     _, separator, statuses = day.partition("; ")

@@ -19,6 +19,9 @@ if TYPE_CHECKING:  # Only suggested columns have a system.
     from distinv.files.suggesting.systems import System
 
 
+PART_OF = "part of"
+ADDED_HEADINGS = ("problem", PART_OF)
+"""The columns that a file of rejected lines has in addition to those of its source."""
 SEVERAL = ("status", "cancelled", "barcode", "name_part")
 """Columns that a file may have several of. All of them are read."""
 _MODIFIERS = {

@@ -13,6 +13,7 @@ from distinv._util.messages import Message, term
 from distinv.errors import InvalidRequest
 from distinv.files.reading.cell_formats import is_blank, is_total, number_of
 from distinv.files.reading.columns import (
+    ADDED_HEADINGS,
     SEVERAL,
     Columns,
     labels_of,
@@ -71,7 +72,8 @@ class RowReader:
         position_of = positions_of(layout.columns, labels)
         tested = [label for rule in layout.skip for label in rule.headings]
         self._tested = {label: position_of[label] for label in tested if label in position_of}
-        position_of.pop("problem", None)  # A file of rejected lines has this column.
+        for label in ADDED_HEADINGS:
+            position_of.pop(label, None)
         self._ignored = [
             position_of[label]
             for label in sorted(position_of)

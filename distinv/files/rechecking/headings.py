@@ -12,7 +12,7 @@ from distinv.errors import InvalidRequest
 from distinv.files.export.exporting import is_shortfall_column
 from distinv.files.parsing.cells import Rows
 from distinv.files.questions import answer, asking
-from distinv.files.reading.columns import Columns, labels_of, positions_of
+from distinv.files.reading.columns import ADDED_HEADINGS, Columns, labels_of, positions_of
 from distinv.files.reading.opening import HEADING_ROWS, check_one_sheet, headings_in
 from distinv.files.reading.table import Table
 from distinv.files.suggesting.columns import find_columns, system_of
@@ -97,7 +97,7 @@ def _compare_columns(table: Table) -> None:
     present = positions_of(table.layout.columns, table.headings)
     new = []
     for position, label in enumerate(labels_of(table.headings)):
-        is_known = position in present.values() or label == "problem"  # Rejected lines have this.
+        is_known = position in present.values() or label in ADDED_HEADINGS
         if not is_known and table.headings[position].strip():
             new.append(label)
     missing = [label for label in table.layout.columns if label not in present]

@@ -7,7 +7,7 @@ import os
 from contextlib import suppress
 from pathlib import Path
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from distinv._util.messages import Message
 from distinv._util.paths import expand_home
@@ -28,7 +28,8 @@ def save_layout(layout: Layout, path: Path) -> None:
     except OSError as error:
         text = Message("cannot write {path!r}: {cause}", path=str(path), cause=error.strerror)
         raise StorageError(text) from None
-    layout.save(path)
+    # The layout is found by its headings, which two tills share.
+    evolve(layout, source=None).save(path)
 
 
 def file_name_of(layout: Layout, title_location: str | None) -> str:

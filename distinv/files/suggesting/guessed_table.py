@@ -14,7 +14,7 @@ from distinv.errors import AnswerNeeded
 from distinv.files.export.exporting import is_exported
 from distinv.files.parsing.cells import COLUMNS_MAX
 from distinv.files.questions import answer
-from distinv.files.reading.columns import Columns, ignore, positions_of
+from distinv.files.reading.columns import ADDED_HEADINGS, Columns, ignore, positions_of
 from distinv.files.reading.corrections import EMPTY
 from distinv.files.reading.opening import HEADING_ROWS
 from distinv.files.reading.row_reader import RowReader
@@ -150,7 +150,7 @@ class GuessedTable(WatchedTable):
         labels = self.labels(headings)
         mapped = positions_of(self.options.columns or (), headings)
         certain = {labels[position] for position in mapped.values()}
-        certain.add("problem")  # distinv adds this column to a file of rejected lines.
+        certain.update(ADDED_HEADINGS)
         for label, role in roles.items():
             if label not in certain and heading_of(label) != heading_of(role):
                 self.unconfirmed.setdefault(label, role)

@@ -5,7 +5,11 @@ from __future__ import annotations
 from datetime import datetime
 
 from distinv.api.till_references import is_of_till
-from distinv.files.booking.marks import is_generated_undo_reference, without_generated_id
+from distinv.files.booking.marks import (
+    UNNUMBERED,
+    is_generated_undo_reference,
+    without_generated_id,
+)
 from distinv.model import LedgerEntry
 from distinv.till.records import NOTE_PREFIX
 from distinv.web.page.language import Language
@@ -19,7 +23,7 @@ def happened_at(entry: LedgerEntry) -> datetime:
 def shown_reference(reference: str | None, _: Language) -> str:
     if reference and is_generated_undo_reference(reference):
         return _("Undone import")
-    return reference or ""
+    return "" if reference == UNNUMBERED else reference or ""
 
 
 def shown_note(entry: LedgerEntry) -> str:

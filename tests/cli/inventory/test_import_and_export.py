@@ -87,7 +87,9 @@ def test_import_heading_mapping_can_be_saved_and_reused(
     message = ("--map", "Ding=sku", "--map", "Zahl=quantity", "--remember", "supplier")
     assert shop("import", file, "--kind", "receive", *message).status == 0
     file = write("next.csv", "Ding,Zahl", "imp-7,6")
-    assert shop("import", file, "--kind", "receive", "--remember", "supplier").status == 0
+    job = ("import", file, "--kind", "receive", "--remember", "supplier")
+    assert "--document file=book" in shop(*job).err
+    assert shop(*job, "--document", "file=book").status == 0
     assert shop("import", file, "--kind", "receive", "--remember", "other").status == 2
     assert shop("import", file, "--kind", "receive", "--map", "Ding").status == 2
     assert shop("level", "imp-7", "--json").json["on_hand"] == 21

@@ -37,7 +37,8 @@ def run(store, distinv, tmp_path, monkeypatch):
         monkeypatch.setattr("sys.stdin", io.StringIO("\n".join([*typed, ""])))
         file = tmp_path / "file.csv"
         file.write_bytes(text if isinstance(text, bytes) else text.encode(encoding))
-        return distinv("import", str(file), "--cluster", "shop", "--kind", *shlex.split(options))
+        common = ["--cluster", "shop", "--repeated-file", "book"]  # No file corrects another.
+        return distinv("import", str(file), *common, "--kind", *shlex.split(options))
 
     return run
 

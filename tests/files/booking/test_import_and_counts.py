@@ -36,8 +36,8 @@ def test_imported_movement_is_late_only_if_it_has_occurred_at(shop: InventorySto
     load(shop, "receive", "sku,quantity,occurred_at A,5,2020-01-01T00:00Z")
     load(shop, "orders", "reference,sku,quantity,occurred_at 1,B,1,2020-01-01T00:00Z 1,A,2,")
     assert shop.level("A").on_hand == 10
-    report = load(shop, "receive", "sku,quantity,Date A,5,2020-01-01T00:00Z")
-    assert (report.unused_columns, shop.level("A").on_hand) == (("Date",), 15)
+    report = load(shop, "receive", "sku,quantity,Date B,1, A,4,2020-01-01T00:00Z")
+    assert (report.unused_columns, shop.level("A").on_hand) == (("Date",), 14)
     report = load(shop, "adjust", "sku,quantity,occurred_at A,5,2020-01-01")
     assert "must be a date and time" in report.errors[0].message
 

@@ -202,7 +202,7 @@ def test_undo_takes_a_batch_that_follows_skipped_rows(
     rows = ["A,1,pallet"] * valid_rows + ["UNKNOWN,1,pallet"] * 1000 + ["B,1,pallet"]
     load(shop, "receive", "sku,quantity,note", *rows, import_id="shop", on_error="skip")
     notes = shop.undo_import("shop").notes
-    assert (shop.sold(), len(notes)) == ([0, 0, 0], valid_rows)
+    assert (shop.sold(), notes) == ([0, 0, 0], ())
 
 
 def test_undo_of_orders_keeps_earlier_receipts_that_are_numbered_from_1(

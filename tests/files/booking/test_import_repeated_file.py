@@ -1,4 +1,4 @@
-"""A file without an id that was imported over seven days ago may be a retry or a new delivery."""
+"""A file without an id that was imported over 12 hours ago may be a retry or a new delivery."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ START_US = 1_798_804_800_000_000  # Noon on 1 January 2027.
 
 class Shop:
     def __init__(self, store_path: Path) -> None:
-        self.day = 0
-        self.store = InventoryStore(store_path, clock=lambda: START_US + self.day * DAY_US)
+        self.day = 0.0
+        self.store = InventoryStore(store_path, clock=lambda: START_US + int(self.day * DAY_US))
         self.store.put_item("MUG")
         self.file = store_path.with_name("standing-order.csv")
         self.file.write_text("sku,quantity\nMUG,10\n")
 
-    def receive(self, day: int, **options: Any) -> ImportReport:
+    def receive(self, day: float, **options: Any) -> ImportReport:
         self.day = day
         return self.store.import_file(self.file, kind="receive", **options)
 
@@ -36,27 +36,24 @@ def shop(tmp_path: Path) -> Iterator[Shop]:
 
 
 @pytest.mark.parametrize("dry_run", [False, True])
-def test_import_asks_about_a_file_after_seven_days(shop: Shop, dry_run: bool) -> None:
+def test_import_asks_about_a_file_after_twelve_hours(shop: Shop, dry_run: bool) -> None:
     shop.receive(0)
-    assert shop.receive(6).replayed == 1
-    with pytest.raises(AnswerNeeded, match="imported on 2027-01-01") as asked:
-        shop.receive(8, dry_run=dry_run)
+    assert shop.receive(0.49).replayed == 1
+    with pytest.raises(AnswerNeeded, match="booked on 2027-01-01") as asked:
+        shop.receive(0.51, dry_run=dry_run)
     assert [question.kind for question in asked.value.questions] == ["repeated_file"]
-    assert shop.receive(8, repeated_file="skip").replayed == 1
+    assert shop.receive(0.51, repeated_file="skip").replayed == 1
     assert shop.store.available("MUG") == 10
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("second", range(30, 37))
-def test_standing_order_is_booked_monthly_and_its_retries_are_skipped(
-    shop: Shop, second: int
-) -> None:
-    for day in 0, second, 70:
+def test_standing_order_is_booked_monthly_and_its_retries_are_skipped(shop: Shop) -> None:
+    for day in 0, 30, 70:
         assert shop.receive(day, repeated_file="book").applied == 1
         assert shop.receive(day, repeated_file="book").replayed == 1
-        assert shop.receive(day + 6).replayed == 1
+        assert shop.receive(day + 0.4).replayed == 1
         with pytest.raises(AnswerNeeded):
-            shop.receive(day + 8)
+            shop.receive(day + 0.6)
     assert shop.store.available("MUG") == 30
 
 
@@ -81,7 +78,7 @@ def test_undone_file_is_booked_again_without_a_question(shop: Shop) -> None:
     repetition = shop.receive(60, repeated_file="book")
     shop.store.undo_import(repetition.import_id)
     assert shop.store.available("MUG") == 10
-    assert shop.receive(61).applied == 1
+    assert shop.receive(61, repeated_file="book").applied == 1
 
 
 @pytest.mark.slow

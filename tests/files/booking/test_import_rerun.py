@@ -77,10 +77,7 @@ def test_rerun_skips_lines_imported_from_the_rejected_lines_file(
     once = shop.on_hand("A", "B", "new")
     report = shop.run(text, kind, refused_to=rest)
     assert shop.on_hand("A", "B", "new") == once
-    if kind == "orders":
-        assert (report.replayed, report.errors) == (3, ())
-    else:
-        assert "skipped in an earlier run" in report.errors[0].message
+    assert (report.replayed, report.errors) == (3, ())
 
 
 @pytest.mark.slow

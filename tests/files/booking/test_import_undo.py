@@ -126,7 +126,7 @@ def test_undo_keeps_later_sales_and_lets_the_file_apply_again(
     now.now_us += 6 * DAY_US
     load(kind, rows, import_id=import_id)
     now.now_us += 2 * DAY_US  # The keys of the undo have expired, but not those of this import.
-    load(kind, rows, import_id=import_id)
+    load(kind, rows, import_id=import_id, repeated_file="skip")
     assert shop.undo_import(wrong).changes == ()
     assert stock(shop) == imported
 
@@ -472,7 +472,7 @@ def test_archiving_an_undo_does_not_make_the_next_import_apply_twice(
     again = load("receive", DELIVERY)
     now.now_us += 2 * DAY_US
     archive_up_to(shop, undone.seq)
-    assert load("receive", DELIVERY) == again
+    assert load("receive", DELIVERY, repeated_file="skip") == again
     assert stock(shop) == [15, 15, 15]
     shop.undo_import(again)
     load("receive", DELIVERY)

@@ -69,7 +69,6 @@ def test_lines_with_statuses_need_order_numbers(shop):
 
 def test_unnumbered_sales_are_booked_once_for_each_file(shop):
     report = shop.load(SALES, "A,2 A,2 B,3 Total,7", **UNNUMBERED)
-    assert any("must not overlap" in note for note in report.notes)
     assert [entry.reason for entry in shop.ledger(sku="A")][1:] == ["sold", "sold"]
     layout = Layout.from_toml(report.layout.to_toml())
     assert counts(shop.load(SALES, "A,2 A,2 B,3 Total,7", layout=layout)) == (0, 3, 1)
@@ -99,6 +98,7 @@ def test_unnumbered_sales_are_not_sold_again_after_an_archive(shop, options, is_
     after = shop.put_item("E").version
     shop.now.now_us += WEEKS_US
     archive_up_to(shop, after if is_archived else before)
+    options = {**options, "repeated_file": "skip"}
     report = shop.load(SALES, "A,2 B,1", on_error="skip", **options)
     assert [question.kind for question in report.questions] == ["archived_order"] * is_archived
     assert not shop.load(SALES, "A,2 B,1", archived_orders="skip", **options).errors

@@ -202,7 +202,7 @@ def test_renamed_key_around_a_json_list_is_asked_about(
     path.write_text(json.dumps(renamed | rest))
     with pytest.raises(AnswerNeeded, match=key):
         shop.import_file(path, kind="receive", layout=layout)
-    shop.import_file(path, kind="receive", layout=layout, columns={key: "location"})
+    shop.import_file(path, kind="receive", layout=layout, columns={key: "location"}, import_id="2")
     assert shop.level("PEN", location="north").on_hand == 4
 
 
@@ -253,7 +253,8 @@ def test_number_of_another_day_is_no_repeat(shop: InventoryStore, path: Path, te
     path.write_text(text.format("2025-03-01"))
     shop.import_file(path, kind="orders")
     path.write_text(text.format("2025-03-02"))
-    assert "reference_prefix" in shop.import_file(path, kind="orders").errors[0].message
+    assert "daily_numbers" in shop.import_file(path, kind="orders").errors[0].message
+    assert shop.import_file(path, kind="orders", daily_numbers=True).applied == 1
 
 
 @pytest.mark.slow

@@ -37,7 +37,8 @@ def shop(tmp_path: Path) -> Iterator[TextImporter]:
         store.put_location("north")
         store.put_item("CUP")
         store.receive({"CUP": 100})
-        yield TextImporter(store, tmp_path / "file", kind="receive")
+        # No file corrects another, although most have the same item.
+        yield TextImporter(store, tmp_path / "file", kind="receive", repeated_file="book")
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])

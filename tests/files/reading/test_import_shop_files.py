@@ -539,7 +539,7 @@ def test_rejected_lines_file_can_be_corrected_and_imported(
         ['="00417"', '="2.5"', '="=1+1"'],
         ["PLATE", "a, b", "late"],
     ]
-    assert rows[1][3].startswith("'2.5' is not a whole number, but '00417'")
+    assert rows[1][-1].startswith("'2.5' is not a whole number, but '00417'")
     rest.write_text(rest.read_text("utf-8-sig").replace("2.5", "2").replace("a, b", "4"), "utf-8")
     assert goods.import_file(rest, kind="receive").errors == ()
     assert (stock(goods)["00417"], stock(goods)["PLATE"]) == (12, 9)

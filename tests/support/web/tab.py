@@ -64,6 +64,12 @@ class Tab:
         pattern = rf'name="(answer-\d+)" value="(\d+)">\s*<span>[^<]*{label}'
         return dict([re.search(pattern, html.unescape(self.html)).groups()])
 
+    async def confirm_further_goods(self):
+        """Answer that the upload repeats nothing, if it resembles an earlier one."""
+        while "Are these rows already booked?" in self.text and 'value="book"' not in self.html:
+            await self.press("Update the preview", **self.choice("because they are further goods"))
+        return self.text
+
     async def sign_in(self, name, *rights):
         credential = write_credential(make_credential(KEY, make_claims(name, rights)))
         await self.post("/ui/sign-in", credential=credential)

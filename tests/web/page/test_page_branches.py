@@ -175,6 +175,7 @@ async def test_upload_books_at_the_chosen_location_only_this_time(shop, headings
 
     async def book(location, text):
         await upload(browser, location, text)
+        await browser.confirm_further_goods()
         await browser.press("Book the file")
 
     for location, quantity in ("york", 1), ("leeds", 2), ("", 4):
@@ -211,7 +212,8 @@ async def test_saved_location_wins_over_the_chosen_one(shop):
     await upload(browser, "", "Artikel,Menge\nMUG,1\n")
     await browser.press("Update the preview", location="leeds")
     await browser.press("Book the file")
-    assert "at leeds, not at york" in await upload(browser, "york", "Artikel,Menge\nMUG,2\n")
+    await upload(browser, "york", "Artikel,Menge\nMUG,2\n")
+    assert "at leeds, not at york" in await browser.confirm_further_goods()
     await browser.press("Book the file")
     assert await mugs(shop) == [5, 10, 13]
 
@@ -237,9 +239,9 @@ async def test_earlier_booking_is_completed_at_its_location(shop, first, second)
     await upload(browser, first, text)
     await browser.press("Book the file")
     assert f"earlier booking was at {first}" in await upload(browser, second, text)
-    assert "Booked before 1" in await browser.press("Complete the earlier booking")
-    await upload(browser, second, text)
-    await browser.press("Book the whole file again")
+    assert "Booked before 1" in browser.text
+    await browser.press("These are further goods")
+    await browser.press("Book the file")
     assert await mugs(shop) == [6, 11, 10]
 
 

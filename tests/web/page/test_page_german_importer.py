@@ -34,6 +34,7 @@ _NEVER_ON_THE_PAGE = re.compile(
             # The importer's keys, and its notes in the ledger.
             r"undo (import )?|(;\\? )?import |count |order (changed|cancelled)| \(dated ",
             r"counted since|file | \(unlisted items: | \(document",
+            r"replace |till 2|part of",  # The values of options, and a heading.
             r"(?s:\s*(CREATE|FROM) .*)|field limit|import sys;.*|; from | import main.*",  # Code.
             r"column | \((negative|removed|subheading|unsigned)\)",  # The syntax of layouts.
             r" - at `\$\.",  # The syntax of msgspec's errors.

@@ -173,7 +173,6 @@ async def test_last_months_orders_leave_the_stock_as_listed(client, tab, name, c
 TRUE_ANSWERS = (
     "every line at",
     "each line",
-    "Leave out these lines",
     "Created at",
     "start of their day",
     "these times",

@@ -40,6 +40,7 @@ class Cafe:
 
     async def book(self, days, text="SKU,Qty\nCOLA,10\n", **options):
         self.path.write_text(text)
+        options["repeated_file"] = "book"
         if days:
             options["occurred_at"] = ago(days)
         return await self.client.import_file(
@@ -57,6 +58,7 @@ class Cafe:
         await tab.form("upload").submit(tab, text, kind="orders", **fields)
         if "cannot find the required column reference" in tab.text and "Book the" not in tab.text:
             await tab.press("Update the preview", **tab.choice("each line as a sale"))
+        await tab.confirm_further_goods()
         above_button, button, _ = tab.html.partition("Book the file")
         assert button, tab.text
         notice = re.search('id="counted-during-report".*?</p>', above_button, re.DOTALL)
@@ -212,15 +214,3 @@ async def test_undated_report_warns_a_visitor_with_few_rights(cafe):
 async def test_stocktake_screen_says_to_import_undated_sales_first(cafe):
     await cafe.book(7)
     assert "import them right before you count" in await cafe.tab.open("/ui/stocktakes")
-
-
-async def test_partly_exported_day_is_a_warning_above_the_book_button(cafe):
-    first, second = (f"{ago(days):%Y-%m-%d}" for days in (3, 2))
-    await cafe.book(0, f"Date,SKU,Qty\n{first},COLA,3\n", times={"Date": "day-end"})
-    await cafe.warned_skus(f"Date,SKU,Qty\n{first},COLA,5\n{second},COLA,1\n")
-    warning = "has larger quantities on that day ('COLA' in line 2)"
-    assert warning in text_of(cafe.tab.html.partition('id="questions"')[0])
-    assert cafe.tab.text.count(warning) == 1
-    assert "must end with a finished day" in cafe.tab.text
-    await cafe.tab.press("Book the file")
-    assert await cafe.client.available("COLA") == 91

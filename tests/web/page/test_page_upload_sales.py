@@ -42,13 +42,12 @@ async def mugs(client):
 
 async def test_file_of_unnumbered_sales_is_recognized_by_its_hash(tab, client):
     await tab.upload(SALES, "orders")
-    assert "must not overlap" in await choose(tab, "each line as a sale")
+    await choose(tab, "each line as a sale")
     await tab.press("Book the file")
     assert "booked before" in await tab.upload(SALES, "orders")
-    await tab.press("Complete the earlier booking")
+    await tab.press("These are further goods")
     assert await mugs(client) == 8
-    await tab.upload(SALES, "orders")
-    await tab.press("Book the whole file again", as_new="yes")
+    await tab.press("Book the file")
     assert await mugs(client) == 6
     await tab.form("undo").submit(tab)
     assert await mugs(client) == 8
@@ -60,5 +59,6 @@ async def test_answers_about_sales_survive_a_new_column(tab, client):
     await choose(tab, "just the lines")
     await tab.press("Book the file")
     await tab.upload("Code,Product,Qty,Cashier\nMUG,Mug,3,Jo\nBAG,Bag,1,Jo\n", "orders")
+    await tab.confirm_further_goods()
     await tab.press("Book the file")
     assert await mugs(client) == 5

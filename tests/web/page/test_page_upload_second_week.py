@@ -15,7 +15,7 @@ from distinv.testing import MemoryCluster, jumping_clock
 
 pytestmark = [pytest.mark.anyio, pytest.mark.slow]
 
-QUESTION = "Are these sales already booked?"
+QUESTION = "Are these rows already booked?"
 UNDATED = "Sales without a time are subtracted now"
 
 
@@ -55,20 +55,18 @@ def sheet(days):
     return "Date,Code,Qty\n" + "".join(f"2020-03-{13 + day},MUG,1\n" for day in range(days))
 
 
-async def test_repeated_sales_must_be_answered_for_each_file(tab, client):
+async def test_repeated_days_are_skipped_without_a_question(tab, client):
     await tab.upload(sheet(2), "orders")
     await choose(tab, "each line as a sale")
     await tab.press("Book the file")
-    for days, label, left in (4, "out these", 36), (5, "out these", 35), (1, "lines too", 34):
-        assert QUESTION in await tab.upload(sheet(days), "orders")
-        assert "Book the file" not in tab.text
-        await choose(tab, label)
+    for days in 4, 5:
+        await tab.upload(sheet(days), "orders")
         await tab.press("Book the file")
-        assert await mugs(client) == left
+        assert await mugs(client) == 40 - days
 
 
 async def test_sales_that_are_booked_after_the_preview_are_asked_about(tab, client):
-    await tab.upload(sheet(3), "orders")
+    await tab.upload(sheet(3).replace(",1\n", ",2\n"), "orders")
     await choose(tab, "each line as a sale")
     book_longer_sheet = tab.button("Book the file")
     await tab.upload(sheet(2), "orders")
@@ -128,7 +126,7 @@ async def test_delivery_that_was_booked_a_month_ago_is_asked_about(tab, client, 
     backend = type(backend_of(client))
     clock_us = backend.clock_us
     monkeypatch.setattr(backend, "clock_us", lambda self: clock_us(self) + 30 * 86_400_000_000)
-    assert "Should this file be booked again?" in await tab.upload(delivery, "receive")
-    await choose(tab, "as a new file")
+    assert QUESTION in await tab.upload(delivery, "receive")
+    await choose(tab, "further goods")
     await tab.press("Book the file")
     assert await mugs(client) == 60

@@ -69,6 +69,7 @@ async def test_choice_of_the_typed_time_holds_for_one_file(client, tab):
         file = f"sku,quantity,Date\nMUG,{quantity},{ago(100).date()}\n"
         assert QUESTION in await preview(tab, file, "receive", typed(5))
         await tab.form("answer").submit(tab, **tab.choice("that you entered"))
+        await tab.confirm_further_goods()
         await tab.form("book").submit(tab)
     assert await mugs(client) == 35
 
@@ -79,9 +80,9 @@ async def test_typed_time_on_the_files_day_needs_no_question(client, tab):
     assert await mugs(client) == 32
 
 
-@pytest.mark.parametrize(("button", "shelf"), [({}, 30), ({"as_new": "yes"}, 37)])
+@pytest.mark.parametrize(("is_further", "shelf"), [(False, 30), (True, 37)])
 async def test_only_completing_an_upload_takes_its_earlier_time(
-    client, tab, monkeypatch, button, shelf
+    client, tab, monkeypatch, is_further, shelf
 ):
     begin = batches.BatchImport._begin
 
@@ -98,7 +99,9 @@ async def test_only_completing_an_upload_takes_its_earlier_time(
         assert "interrupted" in await tab.form("book").submit(tab)
     with_other_time = await preview(tab, file, "receive", typed(5))
     without_time = await preview(tab, file, "receive")
-    assert "Booked:" in await tab.form("book").submit(tab, **button)
+    if is_further:
+        await tab.press("These are further goods")
+    assert "Booked:" in await tab.form("book").submit(tab)
     assert await mugs(client) == shelf
     assert "keep their time" in with_other_time
     assert "uses its time" in without_time

@@ -1,0 +1,115 @@
+"""Find the earlier imports of the very same file, which has no `import_id`.
+
+The first import has the file's hash as its id, and each further one an id that is derived from the
+hash and its turn. Any run can therefore find them all.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Sequence
+from hashlib import sha256
+from typing import NamedTuple
+
+from distinv.api.arguments import time_us_of
+from distinv.api.backend import Backend
+from distinv.api.history.reading import commands_since
+from distinv.config import KEYS_KEPT_LEAST_US, SECOND
+from distinv.errors import OutcomeUnknown
+from distinv.files.booking.marks import NO_MARK, ImportMark, batch_of, read_mark
+from distinv.files.booking.reimport import id_after_undos
+from distinv.files.booking.senders import Senders
+from distinv.model import LedgerEntry, Receipt
+
+RETRY_US = 12 * 3_600 * SECOND
+"""Within this time, the same file is a retry. Later, it may be a standing order."""
+
+
+def id_of_turn(digest: str, turn: int) -> str:
+    """Return the id of a file's import after `turn` earlier ones. It looks like the hash."""
+    return sha256(f"{digest} {turn}".encode()).hexdigest()[: len(digest)] if turn else digest
+
+
+class Attempt(NamedTuple):
+    import_id: str
+    undone: Sequence[str] = ()
+    """The ids of the undone imports that this one follows."""
+    begun_us: int | None = None
+    """The time of its first batch, if that has been sent."""
+    expired: Collection[int] = ()
+    """The numbers of the booked batches that their keys no longer keep from being sent again."""
+
+    def is_recent(self, now_us: int) -> bool:
+        return self.begun_us is not None and now_us - self.begun_us < RETRY_US
+
+
+async def attempt_of(backend: Backend, import_id: str, kind: str) -> Attempt:
+    """Look up an id, or its successor if it has been undone."""
+    import_id, undone = await id_after_undos(backend, import_id, kind)
+    # The no-op 0 takes the place of a skipped batch 1.
+    sent = await sent_batches(backend, import_id, (0, 1))
+    times_us = [
+        backend.clock_us() if each is None else time_us_of(each.at) for each in sent.values()
+    ]
+    return Attempt(import_id, undone, min(times_us, default=None))
+
+
+async def attempts_of(
+    backend: Backend, digest: str, kind: str, known: Sequence[Attempt] = ()
+) -> list[Attempt]:
+    """Return the imports of a file that have begun, after the `known` ones, and the next one."""
+    attempts = list(known)
+    while not attempts or attempts[-1].begun_us is not None:
+        attempts.append(await attempt_of(backend, id_of_turn(digest, len(attempts)), kind))
+    return attempts
+
+
+async def with_expired(
+    backend: Backend, attempt: Attempt, entries: Iterable[LedgerEntry]
+) -> Attempt:
+    """Add the batches whose keys may have expired, if one of the entries belongs to the attempt.
+
+    Up to release 1.1, a key expired after seven days. The history still has it.
+    """
+    expired_us = backend.clock_us() - KEYS_KEPT_LEAST_US
+    old = [
+        entry
+        for entry in entries
+        if entry.note and time_us_of(entry.at) < expired_us
+        if read_mark(entry.note) in (NO_MARK, ImportMark(attempt.import_id))
+    ]
+    if backend.is_partitioned or not old:
+        return attempt
+    senders = Senders(backend)
+    await senders.load(old)
+    own = [entry for entry in old if (await senders.of(entry)).import_id == attempt.import_id]
+    if not own:
+        return attempt
+    booked_us = time_us_of(own[0].at)
+    numbers = set()
+    # The keys let a rerun continue the import for seven days.
+    async for page in await commands_since(backend, booked_us - KEYS_KEPT_LEAST_US):
+        for batch in filter(None, map(batch_of, page)):
+            if batch.import_id == attempt.import_id and batch.number.isdigit():
+                numbers.add(int(batch.number))
+        if page and page[-1].time_us > booked_us + KEYS_KEPT_LEAST_US:
+            break
+    return attempt._replace(begun_us=attempt.begun_us or booked_us, expired=numbers)
+
+
+async def sent_batches(
+    backend: Backend, import_id: str, numbers: Iterable[int]
+) -> dict[int, Receipt | None]:
+    """Return the receipts by number. None stands for a batch that only some partitions have."""
+    sent: dict[int, Receipt | None] = {}
+
+    async def look_up(backend: Backend, number: int) -> None:
+        try:
+            receipt = await backend.resolve(f"{import_id}:{number}", None)
+        except OutcomeUnknown:
+            sent[number] = None
+        else:
+            if isinstance(receipt, Receipt):
+                sent[number] = receipt
+
+    await backend.run_each(look_up, list(numbers))
+    return sent

@@ -1,0 +1,226 @@
+"""Find the sales of a file without order numbers in the ledger.
+
+Such a line has the reference `file ID:LINE`. The ledger cannot be searched for a part of a
+reference, so the search follows the file's levels, and then completes the files that it has met.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from functools import partial
+
+from distinv.api.arguments import time_us_of
+from distinv.api.backend import Backend
+from distinv.files.booking.booked_rows import BookedRow, entries_of, rows_at, rows_in, with_parts
+from distinv.files.booking.rejected_lines import import_completed_by
+from distinv.files.documents.attempts import RETRY_US, id_of_turn
+from distinv.files.documents.document import (
+    Document,
+    Moment,
+    added_up,
+    contains,
+    earliest_us,
+    is_month_first,
+    moment_of,
+    to_minute,
+)
+from distinv.files.documents.plan import Plan, Shelf, split
+from distinv.files.documents.rules import RECENT_US, TELLING_ROWS, Rules
+from distinv.files.reading.import_rows import ImportRow
+from distinv.files.reading.table import Table
+from distinv.inventory.protocol.kits import Kits
+from distinv.inventory.protocol.level_key import LevelKey
+from distinv.model import datetime_of
+
+_LINE_REFERENCE = re.compile(r"(?P<prefix>.*)file (?P<file>[0-9a-f]+):(?P<line>[0-9]+)")
+_PAGE_PREFIX = re.compile("[0-9a-f]{8}/")
+"""Matches the prefix with which the live page of release 1.1 booked a file a second time."""
+_SAMPLED_LEVELS = 20
+_SAMPLED_ENTRIES = 200
+"""Without a readable date, only the latest entries of the best-selling levels are searched."""
+_BLOCK_LINES = 50
+"""A file's length is not recorded, so it is taken to end where this many lines are not booked."""
+
+
+def line_reference(prefix: str, file_id: str, line: int) -> str:
+    """Return the reference of a line. Its form must never change, or files are booked again."""
+    return f"{prefix}file {file_id}:{line}"
+
+
+def file_of(reference: str) -> str:
+    """Return a line's reference without its line number, or "" for the number of an order."""
+    return reference.rpartition(":")[0] if _LINE_REFERENCE.fullmatch(reference) else ""
+
+
+class Sales:
+    """The documents of a file of sales without order numbers."""
+
+    def __init__(
+        self, backend: Backend, table: Table, rows: Sequence[ImportRow], kits: Kits
+    ) -> None:
+        """A row's quantity is its change of stock. This reads the file, and so blocks."""
+        self._backend = backend
+        self._table = table
+        self._kits = kits
+        self._prefix = table.options.order_prefix
+        self._now_us = backend.clock_us()
+        self._documents = split(self._with_keys(rows))
+        self._part_of = import_completed_by(table)
+        self._files: dict[str, dict[int, list[BookedRow]]] = {}
+        """The booked rows by their file's reference, and by line."""
+
+    def _with_keys(self, rows: Sequence[ImportRow]) -> Iterator[tuple[str, Moment, ImportRow]]:
+        stated = self._table.options.occurred_at
+        stated_us = None if stated is None else time_us_of(stated)
+        month_first = is_month_first({row.day for row in rows}, datetime_of(self._now_us).date())
+        for row in rows:
+            used_us = row.about.occurred_at_us
+            if used_us == stated_us:
+                used_us = None  # A time for the whole file does not identify a sale.
+            yield "", moment_of(row.day, used_us, month_first=month_first), row
+
+    @property
+    def may_recur(self) -> bool:
+        """Whether another day may well give the very same file."""
+        documents = self._documents
+        return all(not new.day and len(new.totals) < TELLING_ROWS for new in documents)
+
+    def as_new(self) -> Plan:
+        """Return the plan that books all rows."""
+        plan = Plan(self._table.options.source_name)
+        plan.add_new(self._documents)
+        return plan
+
+    async def file_id(self, digest: str) -> str:
+        """Return the id of the file's last import if this is its retry, or else the next id."""
+        lines = {row.line for new in self._documents for _, row in new.rows}
+        turn = 0
+        while self.may_recur:
+            rows = await self._load(f"{self._prefix}file {id_of_turn(digest, turn)}", lines)
+            times_us = [row.booked_us for row in rows if row.units]
+            if not times_us or self._now_us - min(times_us) < RETRY_US:
+                break
+            turn += 1
+        return id_of_turn(digest, turn)
+
+    async def plan(self, file_id: str, *, is_whole: bool) -> Plan:
+        """Compare the file with the others of its source. Raises AnswerNeeded."""
+        backend = self._backend
+        sold: Counter[LevelKey] = Counter()
+        for new in self._documents:
+            for (level, _), units in new.totals.items():
+                sold[level] -= units
+        # A kit may have been an ordinary item when it was sold.
+        for location in {location: None for _, location in sold}:
+            sold.update({(kit, location): 0 for kit in self._kits})
+        since_us = earliest_us(self._documents)
+        if since_us is not None:
+            self._keep(await rows_at(backend, dict.fromkeys(sold, since_us)))
+        if any(earliest_us([new]) is None for new in self._documents):
+            levels = {level: 0 for level, _ in sold.most_common(_SAMPLED_LEVELS)}
+            self._keep(await rows_at(backend, levels, _SAMPLED_ENTRIES))
+        files = await backend.run_blocking(lambda: list(filter(self._may_matter, self._files)))
+        origins = {row.mark.document.origin for file in files for row in self._rows_of(file)}
+        files += [
+            f"{self._prefix}file {each}" for each in sorted({*origins, self._part_of}) if each
+        ]
+        for file in dict.fromkeys(files):
+            await self._complete(file)
+        return await backend.run_blocking(partial(self._compare, files, file_id, is_whole))
+
+    def _keep(self, rows: Iterable[BookedRow]) -> None:
+        for row in rows:
+            match = _LINE_REFERENCE.fullmatch(row.entry.reference or "")
+            if match and self._prefix in (match["prefix"], _PAGE_PREFIX.sub("", match["prefix"])):
+                lines = self._files.setdefault(file_of(match[0]), {})
+                known = lines.setdefault(int(match["line"]), [])
+                if not any(row.entry == other.entry for other in known):
+                    known.append(row)
+
+    def _rows_of(self, file: str) -> list[BookedRow]:
+        lines = self._files.get(file, {})
+        return with_parts([row for rows in lines.values() for row in rows], self._kits)
+
+    def _may_matter(self, file: str) -> bool:
+        """Judge by the rows seen so far whether a file may resemble one of the documents."""
+        rows = [row for row in self._rows_of(file) if row.units]
+        days = {_moment_of(row).day for row in rows}
+        for new in self._documents:
+            if new.day in days and (new.day or self._may_be_contained(rows, new)):
+                return True
+        return False
+
+    def _may_be_contained(self, rows: Sequence[BookedRow], new: Document) -> bool:
+        totals = added_up(((row.level, ""), row.units) for row in rows)
+        if any(
+            row.mark.document.origin or row.mark.document.version == new.version for row in rows
+        ):
+            return True
+        if rows[0].booked_us < self._now_us - RECENT_US:
+            return totals.items() <= new.totals.items()
+        return contains(new.totals, totals)
+
+    async def _complete(self, file: str) -> None:
+        """Read the lines of a file that the search has not met."""
+        lines = self._files.setdefault(file, {})
+        read_to = 0
+        while read_to < (end := max(lines, default=0) + _BLOCK_LINES):
+            await self._load(file, set(range(read_to + 1, end + 1)) - lines.keys())
+            read_to = end
+
+    async def _load(self, file: str, lines: Collection[int]) -> list[BookedRow]:
+        filters = [{"reference": f"{file}:{line}"} for line in sorted(lines)]
+        rows = await rows_in(self._backend, await entries_of(self._backend, filters))
+        self._keep(rows)
+        return rows
+
+    def _compare(self, files: Iterable[str], file_id: str, is_whole: bool) -> Plan:
+        documents = self._documents
+        locations = {row.location for new in documents for _, row in new.rows}
+        booked = [
+            (file.rpartition(" ")[2], _moment_of(row), row)
+            for file in dict.fromkeys(files)
+            for row in self._rows_of(file)
+            if row.entry.location in locations
+        ]
+        booked.sort(key=lambda each: (each[2].entry.at, each[2].entry.seq))
+        clocks = {clock for new in documents for _, clock in new.totals}
+        # A spreadsheet program drops the seconds when it saves a file.
+        if not _has_seconds(clocks) or (
+            booked and not _has_seconds(at.clock for _, at, _ in booked)
+        ):
+            booked = [(file, Moment(at.day, to_minute(at.clock)), row) for file, at, row in booked]
+            documents = split(
+                ("", Moment(new.day, to_minute(clock)), row)
+                for new in documents
+                for (_, clock), row in new.rows
+            )
+        shelf = Shelf(file_id)
+        for file, moment, row in booked:
+            shelf.add(file, "", moment, row)
+        times = [f"{new.day} {clock}" for new in documents for _, clock in new.totals if clock]
+        rules = Rules(
+            options=self._table.options,
+            now_us=self._now_us,
+            is_sales=True,
+            part_of=self._part_of,
+            period=(min(times, default=""), max(times, default="")),
+        )
+        plan = Plan(self._table.options.source_name)
+        plan.compare(documents, shelf, rules, is_whole=is_whole)
+        return plan
+
+
+def _has_seconds(clocks: Iterable[str]) -> bool:
+    return any(clock != to_minute(clock) for clock in clocks)
+
+
+def _moment_of(row: BookedRow) -> Moment:
+    """Return the time of a booked sale. Release 1.1 has only recorded it as it was written."""
+    if row.mark.document.version:
+        return Moment.of_key(row.mark.document.key)
+    used_us = None if row.entry.occurred_at is None else row.moved_us
+    month_first = is_month_first([row.mark.day], row.entry.at.date())
+    return moment_of(row.mark.day, used_us, month_first=month_first)

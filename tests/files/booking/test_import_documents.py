@@ -1,0 +1,188 @@
+"""Delivery notes and lists of adjustments that resemble booked ones."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+
+import pytest
+from support.files.order_imports import WEEKS_US, OrderImportStore
+
+from distinv import AnswerNeeded, InvalidRequest
+from distinv.files.booking import batches
+from distinv.model import datetime_of
+
+PLAIN = "sku,quantity"
+NOTE = "delivery note,sku,quantity"
+DAY_US = WEEKS_US // 14
+
+
+class Shop(OrderImportStore):
+    def deliver(self, headings, rows, kind="receive", **options):
+        path = self.folder / "note.csv"
+        path.write_text("\n".join([headings, *rows.split()]))
+        return self.import_file(path, kind=kind, **options)
+
+    def answer(self, headings, rows, label, **options):
+        """Import a file that must be asked about, with the answer that begins with `label`."""
+        before = self.received()
+        with pytest.raises(AnswerNeeded) as asked:
+            self.deliver(headings, rows, **options)
+        assert self.received() == before
+        (question,) = asked.value.questions
+        assert question.kind == "repeated_file"
+        chosen = next(each for each in question.answers if each.label.startswith(label))
+        return self.deliver(headings, rows, **chosen.added_to(options))
+
+    def received(self):
+        return [-units for units in self.sold()]
+
+
+@pytest.fixture
+def shop(tmp_path):
+    with Shop(tmp_path) as store:
+        store.now.now_us += WEEKS_US
+        yield store
+
+
+@pytest.mark.parametrize("kind", ["receive", "adjust"])
+@pytest.mark.parametrize(
+    ("label", "received"),
+    [("skip", [12, 6, 0]), ("book the difference", [12, 0, 4]), ("book them", [24, 6, 4])],
+)
+def test_corrected_note_is_booked_as_answered(shop, kind, label, received):
+    shop.deliver(PLAIN, "A,12 B,6", kind)
+    shop.answer(PLAIN, "A,12 C,4", label, kind=kind)
+    assert shop.received() == received
+
+
+def test_correction_can_be_retried_and_undone(shop):
+    shop.deliver(PLAIN, "A,12 B,6")
+    correction = shop.answer(PLAIN, "A,12 B,4 C,1", "book the difference")
+    for rows in "A,12 B,4 C,1", "A,12 B,6":
+        assert not shop.deliver(PLAIN, rows).applied
+    assert shop.received() == [12, 4, 1]
+    shop.undo_import(correction.import_id)
+    assert shop.received() == [12, 6, 0]
+
+
+@pytest.mark.parametrize(("headings", "number"), [(PLAIN, ""), (NOTE, "7,")])
+@pytest.mark.parametrize("by_hand", [False, True])
+def test_note_that_was_taken_back_resembles_nothing(shop, headings, number, by_hand):
+    report = shop.deliver(headings, f"{number}A,12")
+    if by_hand:
+        shop.reverse(report.seq)
+    else:
+        shop.undo_import(report.import_id)
+    shop.deliver(headings, f"{number}A,12 {number}B,1")
+    assert shop.received() == [12, 1, 0]
+
+
+def test_correction_has_the_time_of_its_delivery(shop):
+    shop.deliver(NOTE, "7,A,12")
+    shop.now.now_us += DAY_US
+    shop.set_on_hand("A", 110, force=True, reason="count")
+    shop.now.now_us += DAY_US
+    shop.answer(NOTE, "7,A,10", "book the difference")
+    assert shop.received() == [10, 0, 0]
+
+
+def test_numbered_note_books_only_added_rows_at_any_age(shop):
+    shop.deliver(NOTE, "7,A,12")
+    shop.now.now_us += 9 * WEEKS_US
+    assert shop.deliver(NOTE, "7,A,12").replayed == 1
+    report = shop.deliver(NOTE, "7,A,12 7,B,3 8,A,12")
+    assert (report.applied, report.replayed, shop.received()) == (2, 1, [24, 3, 0])
+    assert not shop.deliver(NOTE, "7,A,12").applied
+
+
+def test_same_reference_may_be_a_purchase_order(shop):
+    shop.deliver("reference,sku,quantity", "PO-1,A,12")
+    shop.answer("reference,sku,quantity", "PO-1,A,12 PO-1,B,3", "book them")
+    shop.answer(
+        "reference,sku,quantity",
+        "PO-1,A,30 PO-1,B,3",
+        "book the difference, because they replace all",
+    )
+    shop.deliver("purchase order,sku,quantity", "PO-1,C,1")
+    assert shop.received() == [30, 3, 1]
+
+
+def test_dates_tell_equal_deliveries_apart_unless_they_have_one_number(shop):
+    now = datetime_of(shop.now.now_us)
+    first, second = [(now - timedelta(days=days)).isoformat() for days in (3, 2)]
+    shop.deliver(f"{PLAIN},occurred_at", f"A,5,{first}")
+    shop.deliver(f"{PLAIN},occurred_at", f"A,5,{first} A,5,{second}")
+    shop.deliver(f"{NOTE},occurred_at", f"7,B,5,{first}")
+    shop.answer(f"{NOTE},occurred_at", f"7,B,6,{second}", "book the difference")
+    shop.answer(f"{NOTE},occurred_at", f"7,B,6,{second} 7,C,1,{second}", "book the difference")
+    assert shop.received() == [10, 6, 1]
+
+
+def test_ordinary_deliveries_are_not_asked_about(shop):
+    shop.deliver(PLAIN, "A,1 B,2 C,3")
+    shop.deliver(PLAIN, "A,1 B,3 C,4")
+    shop.deliver(PLAIN, "A,1 B,3 C,4", source="other supplier")
+    shop.deliver(PLAIN, "A,1 B,3 C,4", import_id="thursday")
+    shop.deliver(PLAIN, "A,1 B,3 C,4", "adjust")
+    shop.now.now_us += WEEKS_US + DAY_US
+    shop.deliver(PLAIN, "A,1 B,3")
+    assert shop.received() == [6, 17, 19]
+
+
+def test_equal_delivery_is_asked_about_at_any_age(shop):
+    shop.deliver(PLAIN, "A,1 B,2")
+    shop.now.now_us += 9 * WEEKS_US
+    shop.answer(PLAIN, "B,2 A,1", "skip")
+    assert shop.received() == [1, 2, 0]
+
+
+def test_note_is_recognized_with_and_without_its_number(shop):
+    shop.deliver(NOTE, "7,A,12 7,B,1")
+    shop.answer(PLAIN, "A,12 B,2", "book the difference")
+    assert shop.deliver(NOTE, "7,A,12 7,B,2").replayed == 2
+    shop.deliver(PLAIN, "C,5")
+    shop.answer(NOTE, "8,C,5", "skip")
+    assert shop.received() == [12, 2, 5]
+
+
+def test_replacement_keeps_what_a_rejected_line_may_stand_for(shop):
+    shop.deliver(PLAIN, "A,12 B,6")
+    shop.answer(PLAIN, "A,12 B,x C,1", "book the difference", on_error="skip")
+    assert shop.received() == [12, 6, 1]
+
+
+def test_rejected_lines_complete_their_note_once(shop):
+    rest = shop.folder / "rest.csv"
+    shop.deliver(NOTE, "7,A,12 7,B,x", on_error="skip", refused_to=rest)
+    rest.write_text(rest.read_text("utf-8-sig").replace('"x"', "2"))
+    assert shop.import_file(rest, kind="receive").applied == 1
+    assert shop.deliver(NOTE, "7,A,12 7,B,2").replayed == 2
+    rest.write_text(rest.read_text() + "\n")
+    with pytest.raises(AnswerNeeded):
+        shop.import_file(rest, kind="receive")
+    assert shop.received() == [12, 2, 0]
+
+
+@pytest.mark.parametrize("is_correction", [False, True])
+def test_interrupted_import_resumes_silently_after_a_week(shop, monkeypatch, is_correction):
+    def interrupt(done, total):
+        if done:
+            raise KeyError
+
+    monkeypatch.setattr(batches, "BATCH_ROWS", 1)
+    monkeypatch.setattr(batches.BatchImport, "_must_wait_for", lambda _, sent, limit: bool(sent))
+    if is_correction:
+        shop.deliver(PLAIN, "B,2")
+    with pytest.raises(KeyError):
+        shop.deliver(PLAIN, "A,1 B,2 C,3", progress=interrupt, repeated_file="replace")
+    assert shop.received()[::2] == [1, 0]
+    shop.now.now_us += 7 * DAY_US
+    assert shop.deliver(PLAIN, "A,1 B,2 C,3", dry_run=True).replayed == 1 + is_correction
+    shop.deliver(PLAIN, "A,1 B,2 C,3")
+    assert shop.received() == [1, 2, 3]
+
+
+@pytest.mark.parametrize("options", [{"source": "x" * 61}, {"documents": {"file": "anyway"}}])
+def test_invalid_answer_is_rejected(shop, options):
+    with pytest.raises(InvalidRequest, match="must"):
+        shop.deliver(PLAIN, "A,1", **options)
