@@ -9,7 +9,6 @@ import anyio
 import pytest
 from support.configs import with_timing
 from support.file_cluster import FileCluster, running
-from support.polling import eventually
 from support.virtual_time import real_time
 
 from distinv import ConfigError, InvalidRequest, NoQuorum, PermissionDenied, new_key
@@ -109,6 +108,8 @@ async def test_init_passes_over_a_server_that_must_not_found(tmp_path, options, 
         with pytest.raises(InvalidRequest, match=cause):
             await initialize(client, LONG_S)
     async with shop.server(1, never_vote=True), shop.server(2), shop.client(key=KEY) as client:
+        await anyio.sleep(LONG_S)
+        assert len(await client.status()) == 2
         assert await initialize(client, LONG_S)
         assert (await client.cluster()).leader == "node-2"
 
@@ -128,7 +129,6 @@ async def shop(tmp_path, on_this_machine):
     shop = FileCluster(tmp_path, expect=None)
     async with running(shop.server(1)), shop.client() as client:
         await client.put_item("MUG")
-        await eventually(lambda: known_servers.data_directories("shop"))  # A thread writes it.
     return shop
 
 
