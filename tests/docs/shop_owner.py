@@ -96,7 +96,10 @@ class Terminals:
             if found := _SERVER.search(command):
                 self._serve(command, found[1] or found[2])
                 continue
-            if "distinv init" not in command:
+            if "distinv init" in command:
+                for cluster, name in self._joining:
+                    wait_for_start(cluster, name)
+            else:
                 self._wait_for_servers()
             if "distinv web" in command or "watcher.py" in command:
                 self.start(command)
@@ -135,6 +138,19 @@ class Terminals:
     def _wait_for_servers(self) -> None:
         while self._joining:
             wait_for_server(*self._joining.pop())
+
+
+def wait_for_start(cluster: str, name: str) -> None:
+    """Wait until a server with a key answers, although it has no cluster yet."""
+
+    def answers() -> bool:
+        try:
+            with InventoryClient(cluster, key=Path(f"{cluster}.key")) as client:
+                return name in [server.name for server in client.status(digest=False)]
+        except (Unavailable, PermissionDenied):  # At first, only the keyless shop may answer.
+            return False
+
+    eventually_blocking(answers, DEADLINE_S)
 
 
 def wait_for_server(cluster: str, name: str) -> None:

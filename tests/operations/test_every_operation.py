@@ -19,7 +19,7 @@ import msgspec
 import pytest
 from support.prepared_stores import prepared
 
-from distinv import InvalidRequest, InventoryStore, PartitionedClient, Refused
+from distinv import InvalidRequest, InventoryStore, PartitionedClient, Refused, Rejected
 from distinv.api import calls, query_builders
 from distinv.api.backend import backend_of
 from distinv.config import Limits
@@ -437,6 +437,11 @@ async def test_partitions_apply_a_command_fully_or_reject_it(name):
                     value = await getattr(client, method)(**arguments)
                 except InvalidRequest:
                     assert may_be_rejected(steps[: done + 1])
+                    steps = steps[:done]
+                    break
+                except Rejected:
+                    if not arguments.get("components"):  # Partitions have no kits.
+                        raise
                     steps = steps[:done]
                     break
                 if method == "reserve":
