@@ -9,6 +9,7 @@ import anyio
 import pytest
 from support.configs import with_timing
 from support.file_cluster import FileCluster, running
+from support.polling import eventually
 from support.virtual_time import real_time
 
 from distinv import ConfigError, InvalidRequest, NoQuorum, PermissionDenied, new_key
@@ -108,8 +109,11 @@ async def test_init_passes_over_a_server_that_must_not_found(tmp_path, options, 
         with pytest.raises(InvalidRequest, match=cause):
             await initialize(client, LONG_S)
     async with shop.server(1, never_vote=True), shop.server(2), shop.client(key=KEY) as client:
-        await anyio.sleep(LONG_S)
-        assert len(await client.status()) == 2
+
+        async def both_answer():
+            return len(await client.status()) == 2
+
+        await eventually(both_answer)
         assert await initialize(client, LONG_S)
         assert (await client.cluster()).leader == "node-2"
 
