@@ -10,6 +10,7 @@ from datetime import UTC, date, datetime, timedelta
 from pathlib import Path
 
 import pytest
+from support.files.exports import without_time
 
 from distinv import ConfigError, InvalidRequest, InventoryStore
 from distinv._util.times import (
@@ -214,4 +215,4 @@ def test_date_argument_includes_its_whole_local_day(zone, start, hours, use_zone
         assert file.read_text().endswith(",1,6,0,0,0,0,0,7\n")
         assert (period.since, period.until.date(), period.time_zone) == (first, day, zone)
         assert store.export(file, at=day).period.until == period.until
-        assert file.read_text().endswith(",7\n")
+        assert without_time(file).endswith(",7\n")

@@ -43,9 +43,11 @@ def sales(lines: int, dates: list[str]) -> str:
 
 
 async def upload(browser: httpx.AsyncClient, kind: str, text: str) -> httpx.Response:
-    fields = {"kind": kind, "happened": "yes", "on_shelves": "yes"}
+    fields = {"kind": kind, "happened": "yes"}
+    if kind == "set":
+        fields["arrived_at"] = f"{datetime.now() - timedelta(minutes=10):%Y-%m-%dT%H:%M}"
     response = await browser.post("/ui/files", data=fields, files={"file": ("shop.csv", text)})
-    assert ("at these times" if kind == "orders" else "Book the file") in response.text
+    assert "Book the file" in response.text
     return response
 
 

@@ -9,12 +9,9 @@ from collections.abc import Iterable
 
 from attrs import evolve
 
-from distinv.files.words import heading_of
 from distinv.layout import Layout
 from distinv.model import Question
 
-UNUSED_TIME = "unused_time"
-"""The kind of doubt about a column of times whose checks continue after a confirmation."""
 UNUSED_NAMES = "unused_names"
 """The kind of doubt about a column that seems to name the items, or their variants."""
 UNUSED_BARCODES = "unused_barcodes"
@@ -30,7 +27,6 @@ ABOUT_LINES = (ALREADY_IN_STOCK,)
 
 ABOUT_ITEMS = (UNUSED_NAMES, UNUSED_BARCODES, POSSIBLE_BARCODES)
 """The kinds of doubt that cannot change a quantity, so that they need no answer."""
-_ACKNOWLEDGED = "acknowledged."
 _NEW = "new."
 
 
@@ -42,19 +38,6 @@ def offers_restocking(doubt: Question) -> bool:
 def is_remark(doubt: Question) -> bool:
     """Return whether a doubt about the stock offers no choice, and so only warns."""
     return doubt.kind == ALREADY_IN_STOCK and len(doubt.answers) == 1
-
-
-def acknowledgement_of(subject: str) -> str:
-    """Return the entry of `Layout.decided` that ends the doubt about a recognized column."""
-    return _ACKNOWLEDGED + heading_of(subject)
-
-
-def is_acknowledged(subject: str, layout: Layout) -> bool:
-    return acknowledgement_of(subject) in layout.decided
-
-
-def acknowledgements(layout: Layout) -> list[str]:
-    return [entry for entry in layout.decided if entry.startswith(_ACKNOWLEDGED)]
 
 
 def new_columns(layout: Layout) -> list[str]:

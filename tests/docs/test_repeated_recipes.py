@@ -62,7 +62,7 @@ def importing(kind, text):
     def run(store):
         if not (path := Path(f"{kind}.csv")).exists():
             path.write_text(text)
-        store.import_file(path, kind=kind)
+        store.import_file(path, kind=kind, occurred_at="now")
 
     return run
 

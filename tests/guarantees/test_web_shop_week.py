@@ -51,7 +51,11 @@ WAYS = {
     "order date": Way({"times": {"Created at": "use"}, **RESTOCK}, {REMOVED: 2, CANCELLED: 3}),
     "shipping date": Way({"times": {"Fulfilled at": "use"}, **RESTOCK}, {REMOVED: 2}),
     "as of now": Way(
-        {"times": {"Created at": "ignore", "Fulfilled at": "ignore"}, **RESTOCK},
+        {
+            "times": {"Created at": "ignore", "Fulfilled at": "ignore"},
+            "occurred_at": "now",
+            **RESTOCK,
+        },
         {REMOVED: 2, SHIPPED: 5},
     ),
     "shipped orders only": Way(

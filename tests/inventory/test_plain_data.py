@@ -52,11 +52,11 @@ def stock_results(store):
 def file_results(store, folder):
     path = folder / "delivery.csv"
     path.write_text("sku,quantity\nMUG,2\n")
-    report = store.import_file(path, kind="receive")
+    report = store.import_file(path, kind="receive", occurred_at="now")
     yield report
     yield store.undo_import(report.import_id)
     path.write_text("order,sku,quantity,status\n1,MUG,1,odd\n2,VASE,1,shipped\n")
-    yield store.import_file(path, kind="orders", dry_run=True)
+    yield store.import_file(path, kind="orders", occurred_at="now", dry_run=True)
     yield store.export(folder / "levels.csv")
 
 

@@ -24,7 +24,11 @@ from distinv.config import Config, Limits
 from distinv.inventory.protocol.ownership import LAYOUT_SKU
 from distinv.wire.versions import NEWEST_PROTOCOL, Since
 
-pytestmark = [pytest.mark.anyio, pytest.mark.parametrize("anyio_backend", ["asyncio"])]
+pytestmark = [
+    pytest.mark.anyio,
+    pytest.mark.parametrize("anyio_backend", ["asyncio"]),
+    pytest.mark.usefixtures("current_files"),
+]
 
 
 @pytest.mark.slow

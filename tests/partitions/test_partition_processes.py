@@ -133,5 +133,5 @@ def test_blocking_client_recognizes_the_orders_that_it_has_imported(
     for reference in ("web-1", "web-2"):
         text += f"{reference},{A},1\n{reference},{B},1\n"
         path.write_text(text)
-        assert not shop.import_file(path, kind="orders").errors
+        assert not shop.import_file(path, kind="orders", occurred_at="now").errors
     assert shop.available(A) == before - 2

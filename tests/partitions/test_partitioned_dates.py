@@ -9,6 +9,7 @@ from typing import Any
 import anyio
 import pytest
 from partitioned_shop import ORDER, SKUS, A, B, in_real_time, stocked
+from support.files.exports import without_time
 
 from distinv import InvalidRequest, Line, PartitionedClient, UnknownLocation
 from distinv.config import Config, Limits
@@ -96,7 +97,7 @@ async def test_export_at_a_time_equals_the_export_of_that_time(tmp_path: Path) -
         await shop.ship(ORDER)
         later = await shop.export(tmp_path / "later.csv", for_excel=True, at=at)
         assert (later.rows, later.seq, later.digest) == (then.rows, then.seq, then.digest)
-        assert (tmp_path / "later.csv").read_bytes() == (tmp_path / "then.csv").read_bytes()
+        assert without_time(tmp_path / "later.csv") == without_time(tmp_path / "then.csv")
 
 
 async def test_shortfall_in_one_partition_adds_its_columns_to_all_rows(tmp_path: Path) -> None:
@@ -104,7 +105,7 @@ async def test_shortfall_in_one_partition_adds_its_columns_to_all_rows(tmp_path:
     async with stocked() as (shop, _):
         await shop.purchase({A: 13}, happened=True)
         assert (await shop.export(path)).digest == (await shop.digest()).value
-        assert {f'"{A}","main",0,3', f'"{B}","main",10,0'} < set(path.read_text().splitlines())
+        assert {f'"{A}","main",0,3', f'"{B}","main",10,0'} < set(without_time(path).splitlines())
         await shop.export(path, what="report")
         rows = path.read_text().splitlines()
         assert f'"{A}","","each",0,10,13,0,0,0,0,3,0,3' in rows

@@ -25,6 +25,7 @@ from partitioned_shop import (
     stock,
     stocked,
 )
+from support.files.exports import without_time
 
 from distinv import Change, InventoryStore, LiveStock, calls, errors
 from distinv.inventory.protocol.commands import Adjust, Receive
@@ -182,7 +183,7 @@ async def test_export_and_import_move_an_inventory_into_partitions(tmp_path: Pat
                 store.export(old, what=what)
                 assert (await shop.import_file(old, kind=kind)).applied == 20
                 await shop.export(new, what=what)
-                assert new.read_bytes() == old.read_bytes()
+                assert without_time(new) == without_time(old)
             assert (await shop.digest()).value == store.digest().value
 
 

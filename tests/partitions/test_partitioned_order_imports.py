@@ -10,7 +10,7 @@ import pytest
 from partitioned_shop import ORDER, SOLD, UNSOLD, A, B, C, before, client_of, stock, stocked
 from support.overwrites import send_overwrite
 
-from distinv import InvalidRequest
+from distinv import AnswerNeeded, InvalidRequest
 from distinv.inventory.protocol.commands import Fulfill
 
 pytestmark = [pytest.mark.anyio, pytest.mark.parametrize("anyio_backend", ["asyncio"])]
@@ -92,18 +92,22 @@ async def test_undone_delivery_with_the_number_of_an_order_is_no_return(tmp_path
 
 
 @pytest.mark.slow
-async def test_lines_that_may_be_in_the_stock_get_a_doubt(tmp_path: Path) -> None:
+async def test_lines_that_may_be_in_the_stock_are_asked_about(tmp_path: Path) -> None:
     async with stocked() as (shop, _):
         await send_overwrite(shop, A, 10)
         await shop.set_on_hand(B, 10, force=True, reason="count")
         path = tmp_path / "a.csv"
         headings = "reference,sku,quantity,returned_quantity,occurred_at"
         path.write_text(f"{headings}\n1,{A},1,,2020-01-01T00:00Z\n1,{B},2,1,\n")
-        report = await shop.import_file(path, kind="orders")
-        (doubt,) = report.doubts
-        assert report.applied == 2
-        assert f"overwritten ({A!r}" in doubt.text
-        assert f"sale ({B!r}" in doubt.text
+        options = {}
+        for kind, side in ("figures_time", 0), ("moved", 1):
+            with pytest.raises(AnswerNeeded) as asked:
+                await shop.import_file(path, kind="orders", **options)
+            (question,) = asked.value.questions
+            assert question.kind == kind
+            options = question.answers[side].added_to(options)
+        assert (await shop.import_file(path, kind="orders", **options)).applied == 2
+        assert [await shop.available(sku) for sku in (A, B)] == [10, 11]
 
 
 @pytest.mark.slow

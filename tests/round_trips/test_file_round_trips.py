@@ -9,7 +9,12 @@ from attrs import evolve
 from distinv import calls, config
 from tests.support.round_trips import DistantCluster, check_growth
 
-pytestmark = [pytest.mark.anyio, pytest.mark.slow, pytest.mark.sampled]
+pytestmark = [
+    pytest.mark.anyio,
+    pytest.mark.slow,
+    pytest.mark.sampled,
+    pytest.mark.usefixtures("current_files"),
+]
 
 SKUS = [f"S{number:03}" for number in range(300)]
 EARLIER = (datetime.now(UTC) - timedelta(hours=2)).isoformat(timespec="seconds")
@@ -69,7 +74,7 @@ async def test_order_file_with_its_preview(tmp_path, is_old, is_booked, form):
         pytest.param(("sku,quantity", "{sku},2"), id="plain"),
         pytest.param(("sku,quantity", "code-{sku},2"), id="barcodes"),
         pytest.param(("sku,quantity,occurred_at", "{sku},2," + EARLIER), id="dated"),
-        pytest.param(("sku,quantity,date", "{sku},2," + EARLIER), id="unused-date"),
+        pytest.param(("sku,quantity,date", "{sku},2," + EARLIER), id="earliest-date"),
     ],
 )
 async def test_delivery_note(tmp_path, form, size):
@@ -77,7 +82,7 @@ async def test_delivery_note(tmp_path, form, size):
         with cluster.measure() as cost:
             report = await shop.import_file(write(tmp_path, form, size), kind="receive")
     assert report.applied == size
-    assert cost.trips <= 15
+    assert cost.trips <= 25  # Up to 10 of them look for counts and overwrites in the span.
 
 
 @pytest.mark.parametrize(

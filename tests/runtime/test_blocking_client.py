@@ -73,7 +73,9 @@ def test_blocking_client_supports_holds_files_and_watches(
     receipt = shop.ship({"A": 1}, idempotency_key="order-1")
     assert shop.resolve("order-1") is not None
     exported = shop.export(tmp_path / "stock.csv")
-    report = shop.import_file(tmp_path / "stock.csv", kind="set")
+    report = shop.import_file(
+        tmp_path / "stock.csv", kind="set", unedited_figures="restore", occurred_at="now"
+    )
     assert (exported.rows, report.applied) == (1, 1)
     changes = shop.watch(after=receipt.seq - 1)
     first = next(changes)

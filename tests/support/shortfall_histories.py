@@ -364,7 +364,7 @@ class History:
         level = self.levels[key]
         if kind == "set":
             units -= 1
-            event = Figure(self.now, units, is_count=False)
+            event = Figure(self.now, units, is_count=True)
             is_allowed = units >= level.held
         else:
             if kind == "adjust" and self._chance(0.5):
@@ -376,7 +376,7 @@ class History:
         row = f"{key.sku},{key.location},{units},{name}"
         self.file.write_text(f"sku,location,{amount},reference\n{row}\n")
         seq = self.store.seq
-        report = self.store.import_file(self.file, kind=kind, import_id=name)
+        report = self.store.import_file(self.file, kind=kind, import_id=name, occurred_at="now")
         assert report.applied == is_allowed
         if not is_allowed:
             assert self.store.seq == seq, "the preview has missed a shortage"
@@ -409,8 +409,8 @@ class History:
             possible = level.held - level.stock
             remaining = wanted - possible
             after = self._partly_undone(key, event, possible)
-        # A dry run does not know the corrections that take effect if a stock list is undone.
-        releases = isinstance(event, Figure) and level.has_absorbed(since=event.entered)
+        # A dry run does not know the late movements that take effect if a stock list is undone.
+        releases = isinstance(event, Figure)
         for dry_run in [False] if releases else [True, False]:
             report = self.store.undo_import(booking.result.import_id, dry_run=dry_run)
             assert sum(line.quantity for line in report.changes) == after.stock - level.stock

@@ -4,15 +4,19 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from select import select
 from typing import Any, NamedTuple
 
+from distinv._util.times import parse_time
 from distinv.cli.files.column_table import ColumnTable
 from distinv.cli.files.report import show_preview
 from distinv.cli.output import say
 from distinv.errors import AnswerNeeded, InvalidRequest
 from distinv.files.questions import QUESTIONS_SHOWN, answer
 from distinv.files.reviewing.review import LayoutReview
+from distinv.files.timing.figures import typed_answer
+from distinv.files.timing.overwrites import FIGURES_TIME
 from distinv.import_report import ImportReport
 from distinv.model import Answer, Question
 
@@ -165,6 +169,8 @@ class Dialog:
                 code = f"a{len(self._offered) + 1}"
                 self._offered[code] = choice
                 say(f"  {code}: {choice.label}")
+            if question.kind == FIGURES_TIME:
+                say("  or enter the time, as in time=2026-01-31 08:00")
 
     def _next_entry(self) -> str:
         """List what the person can enter now, and wait for it."""
@@ -202,6 +208,12 @@ class Dialog:
             return None
         if name in self._offered:
             return self._offered[name].options
+        asked = [question for question in self._attempt.questions if question.kind == FIGURES_TIME]
+        if name == "time" and asked:
+            with suppress(ValueError, OverflowError):
+                return typed_answer(asked[0], parse_time(value)).options
+            say("Write the date and the time of day, as in time=2026-01-31 08:00.")
+            return None
         if label := self._table.label_of(name):
             role, _, _location = value.partition("@")
             if role in self._review.roles:

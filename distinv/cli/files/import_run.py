@@ -24,6 +24,7 @@ from distinv.files.doubts import new_columns, with_new_columns
 from distinv.files.reviewing.comparing import roles_in
 from distinv.files.reviewing.review import LayoutReview, combined, confirmed
 from distinv.files.reviewing.saved_layouts import SavedLayouts, config_folder, save_layout
+from distinv.files.timing.spans import ASK
 from distinv.import_report import ImportReport
 from distinv.layout import Layout
 
@@ -216,7 +217,8 @@ def _confirm(
 
     def preview() -> ImportReport:
         review.open(Path(options.file), locations)
-        return _import(options, review.arguments | {"dry_run": True, "refused_to": None})
+        arguments = review.arguments | {"dry_run": True, "refused_to": None}
+        return _import(options, arguments | {"occurred_at": arguments.get("occurred_at") or ASK})
 
     # Partitions can skip lines only in an import that starts over when it is repeated.
     restarts = review.options["kind"] == "set" and options.import_id is None

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from distinv._util.messages import Message
-from distinv.files.export.exporting import SHORTFALL_COLUMN, is_shortfall_column
+from distinv.files.export.exporting import SHORTFALL_COLUMN, is_added_by_export
 from distinv.files.reading.cell_formats import is_blank
 from distinv.files.reading.table import Table
 from distinv.inventory.protocol.level_key import LevelKey
@@ -40,7 +40,7 @@ def shortfall_warnings(table: Table, cleared: Sequence[LevelKey]) -> list[str]:
 def _lists_shortfall(table: Table) -> bool:
     if SHORTFALL_COLUMN in table.meanings:
         return False
-    if not is_shortfall_column(SHORTFALL_COLUMN, table.headings):
+    if not is_added_by_export(SHORTFALL_COLUMN, table.headings):
         return False
     cells = table.column(table.headings.index(SHORTFALL_COLUMN))
     return any(cell not in (0, "0") and not is_blank(cell) for cell in cells)

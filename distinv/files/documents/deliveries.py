@@ -26,6 +26,7 @@ from distinv.files.documents.rules import RECENT_US, Numbers, Rules
 from distinv.files.questions import answer, asking
 from distinv.files.reading.import_rows import ImportRow
 from distinv.files.reading.table import Table
+from distinv.files.timing.moved import own_time_us
 from distinv.files.words import words_for
 from distinv.inventory.protocol.kits import Kits
 from distinv.inventory.protocol.level_key import LevelKey
@@ -57,13 +58,9 @@ class Deliveries:
     def _with_keys(
         self, rows: Iterable[ImportRow], reference: str
     ) -> Iterator[tuple[str, Moment, ImportRow]]:
-        stated = self._table.options.occurred_at
-        stated_us = None if stated is None else time_us_of(stated)
         for row in rows:
-            used_us = row.about.occurred_at_us
-            moment = Moment()
-            if row.day or used_us not in (None, stated_us):
-                moment = Moment(moment_of(row.day, used_us).day)
+            written = row.day or self._table.spans.day_of(row.line)
+            moment = Moment(moment_of(written, own_time_us(self._table, row)).day)
             number = row.about.reference or reference
             yield "" if number == UNNUMBERED else number, moment, row
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import chain
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
@@ -91,6 +92,14 @@ def _is_changed_by(old: BookedDocument, origin: str, key: tuple[str, str]) -> bo
     return old.origin == origin and (has_same_number or not day or old.day in ("", day))
 
 
+class Continued(NamedTuple):
+    """The booked row from which a line's difference takes its span. See `timing.continued`."""
+
+    booked: BookedRow
+    is_later: bool
+    """Whether the line adds the sales since that row, rather than correct it."""
+
+
 class Plan:
     """The marks of a file's rows, and the rows that take the place of those that are booked."""
 
@@ -100,6 +109,7 @@ class Plan:
         """The mark of each line."""
         self._changed: dict[int, list[ImportRow]] = {}
         """The rows that remain of each line that is not simply booked."""
+        self.continued: dict[int, Continued] = {}
         self.seq = 0
         """The seq of the latest command that has booked one of the skipped lines."""
 
@@ -171,15 +181,10 @@ class Plan:
             return
         booked = {} if decision.action == "extend" else rules.totals_of(decision.earlier, new)
         _, original = old.rows[0]
-        # The further sales of a later report happened after the earlier report. Anything else
-        # corrects or completes the original, and so has its time.
         is_later = rules.is_sales and decision.action == "replace"
-        since_us = old.latest.moved_us if is_later else original.mark.document.since_us
-        mark = DocumentMark(self._source, "", new.version, old.origin, since_us)
-        self._mark(new, mark._replace(since_us=None) if new.is_timed else mark)
+        self._mark(new, DocumentMark(self._source, "", new.version, old.origin))
         for row in _difference(new, booked, is_whole=is_whole):
-            if not is_later and row.about.occurred is None:
-                row = replace(row, about=replace(row.about, occurred=original.moved_us))
+            self.continued[row.line] = Continued(old.latest if is_later else original, is_later)
             if old.number and not new.number:  # A later file looks for this row by that number.
                 row = replace(row, about=replace(row.about, reference=old.number))
             self._changed[row.line].append(row)

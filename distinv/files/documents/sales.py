@@ -11,7 +11,6 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from functools import partial
 
-from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
 from distinv.files.booking.booked_rows import BookedRow, entries_of, rows_at, rows_in, with_parts
 from distinv.files.booking.rejected_lines import import_completed_by
@@ -30,6 +29,7 @@ from distinv.files.documents.plan import Plan, Shelf, split
 from distinv.files.documents.rules import RECENT_US, TELLING_ROWS, Rules
 from distinv.files.reading.import_rows import ImportRow
 from distinv.files.reading.table import Table
+from distinv.files.timing.moved import own_time_us
 from distinv.inventory.protocol.kits import Kits
 from distinv.inventory.protocol.level_key import LevelKey
 from distinv.model import datetime_of
@@ -72,14 +72,11 @@ class Sales:
         """The booked rows by their file's reference, and by line."""
 
     def _with_keys(self, rows: Sequence[ImportRow]) -> Iterator[tuple[str, Moment, ImportRow]]:
-        stated = self._table.options.occurred_at
-        stated_us = None if stated is None else time_us_of(stated)
         month_first = is_month_first({row.day for row in rows}, datetime_of(self._now_us).date())
         for row in rows:
-            used_us = row.about.occurred_at_us
-            if used_us == stated_us:
-                used_us = None  # A time for the whole file does not identify a sale.
-            yield "", moment_of(row.day, used_us, month_first=month_first), row
+            written = row.day or self._table.spans.day_of(row.line)
+            used_us = own_time_us(self._table, row)
+            yield "", moment_of(written, used_us, month_first=month_first), row
 
     @property
     def may_recur(self) -> bool:

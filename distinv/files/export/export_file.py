@@ -89,7 +89,7 @@ class ExportFile:
         columns = next(rows)
         rows = self._checked(rows)
         title = ""
-        if what == "report" and self.period:  # Equal levels must give identical files.
+        if what == "report" and self.period:
             title = describe_period(self.period)
         if self.for_excel:
             rows = spreadsheet_rows(columns, rows, is_csv=self.format == "csv")

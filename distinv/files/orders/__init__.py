@@ -51,7 +51,6 @@ The code uses these words:
   only a warning in the report.
 
 On a first reading, skip the modules for special cases: `archive` and `move` (old history is gone),
-`undated_reports` (unnumbered files),
 `restocking` and `timed_lines` (physical counts), and `repetitions`, `removed_lines`, `readings`,
 `shipped_cancellations` and `unlisted` (unusual exports).
 Leave `reversals`, which follows a sale through reversals of its reversals, until last.

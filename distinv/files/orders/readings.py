@@ -12,6 +12,7 @@ from distinv.files.reading.table import Table
 from distinv.files.timing.columns import time_columns
 from distinv.files.timing.dating import choices_for
 from distinv.files.timing.lines import LineTimes, WrittenTimes
+from distinv.files.timing.spans import DAY_US
 
 
 class OtherReadings:
@@ -41,10 +42,17 @@ class OtherReadings:
 
     def give_any(self, order: FileOrder, times_us: Iterable[int]) -> bool:
         """Return whether some answer would give a line of the order one of these times."""
+        table = self._table
+        is_stated = table.options.occurred_at is not None or table.heading_for("occurred_at")
+        if not is_stated and not (table.reading and table.reading.is_chosen):
+            return True  # Shops change the dates of their orders, so only `days` compares those.
         lines = [*order.lines, *order.dating_lines]
         periods = {reading.of(line) for reading, line in product(self._readings, lines)}
         for period, time_us in product(filter(None, periods), times_us):
-            # A period has no fractions of a second, and a day can be read as its last instant.
-            if 0 <= time_us - period.start_us < SECOND or time_us == period.end_us - 1:
+            # A period has no fractions of a second, and a day can be booked at any instant.
+            if 0 <= time_us - period.start_us < SECOND:
+                return True
+            is_day = period.end_us - period.start_us > DAY_US // 2
+            if is_day and period.start_us <= time_us < period.end_us:
                 return True
         return False

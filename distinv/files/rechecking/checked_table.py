@@ -12,7 +12,7 @@ from attrs import define, evolve, field
 from distinv._util.messages import Message
 from distinv.errors import AnswerNeeded
 from distinv.files.doubts import new_columns, with_new_columns
-from distinv.files.export.exporting import is_shortfall_column
+from distinv.files.export.exporting import is_added_by_export
 from distinv.files.questions import asking
 from distinv.files.reading.columns import Columns, positions_of
 from distinv.files.reading.corrections import SIGNED
@@ -169,7 +169,7 @@ class CheckedTable(WatchedTable):
         if not self.heading_line and not self.is_json:
             return []  # The headings are those of the layout.
         present = positions_of(new_columns(self.layout), self.headings)
-        return [label for label in present if not is_shortfall_column(label, self.headings)]
+        return [label for label in present if not is_added_by_export(label, self.headings)]
 
     def used_layout(self, in_units: bool | None) -> Layout:
         """Keep a new column unconfirmed if this file lacks it, since no preview can show it."""

@@ -9,7 +9,7 @@ from attrs import evolve, frozen
 
 from distinv._util.messages import Message
 from distinv.errors import InvalidRequest
-from distinv.files.export.exporting import is_shortfall_column
+from distinv.files.export.exporting import is_added_by_export
 from distinv.files.parsing.cells import Rows
 from distinv.files.questions import answer, asking
 from distinv.files.reading.columns import ADDED_HEADINGS, Columns, labels_of, positions_of
@@ -149,7 +149,7 @@ def do_without(label: str, table: Table) -> Answer:
 
 def may_add(label: str, table: Table) -> bool:
     """Return whether a new column needs no question, because its heading gives it no role."""
-    if is_shortfall_column(label, table.headings):
+    if is_added_by_export(label, table.headings):
         return True
     if not table.options.guess or table.has_scans:  # A file of scans may have gained quantities.
         return False

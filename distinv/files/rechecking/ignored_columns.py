@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from distinv.files.export.exporting import is_shortfall_column
+from distinv.files.export.exporting import is_added_by_export
 from distinv.files.reading.columns import Columns, positions_of
 from distinv.files.reading.row_reader import RowReader
 from distinv.files.suggesting.columns import system_of
@@ -34,7 +34,7 @@ def undecided(columns: Columns, layout: Layout, *, with_unknown: bool = False) -
     mapped = set()
     for label, position in listed.items():
         role = layout.columns[label]
-        if role == IGNORE and is_shortfall_column(label, columns.headings):
+        if role == IGNORE and is_added_by_export(label, columns.headings):
             continue
         entry = f"columns.{label}"
         if layout.is_guess(entry):

@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Any
 from attrs import evolve, fields_dict
 
 from distinv.errors import AnswerNeeded, InvalidRequest
-from distinv.files.doubts import UNUSED_TIME, acknowledgement_of
 from distinv.files.questions import asking
 from distinv.files.reading.options import ReadingOptions, overridden
 from distinv.files.reviewing.comparing import only_gained_unknown_columns, roles_in
@@ -46,12 +45,7 @@ def draft_of(file: Path, locations: Sequence[str], options: Mapping[str, Any]) -
 
 def confirmed(report: ImportReport) -> ImportReport:
     """Return the report of a file that a person has accepted, and whose doubts they have seen."""
-    assert report.layout is not None
-    layout = report.layout
-    for doubt in report.doubts:
-        if doubt.kind == UNUSED_TIME:
-            layout = layout.with_decisions([acknowledgement_of(doubt.subject)])
-    return evolve(report, layout=layout, doubts=(), notes=notes_without(report.doubts, report))
+    return evolve(report, doubts=(), notes=notes_without(report.doubts, report))
 
 
 def notes_without(questions: Sequence[Question], report: ImportReport) -> tuple[str, ...]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Container, Mapping, Sequence
+from contextlib import suppress
 from itertools import islice
 from typing import Any
 
@@ -11,7 +12,7 @@ from attrs import define, evolve, field
 
 from distinv._util.messages import Message
 from distinv.errors import AnswerNeeded
-from distinv.files.export.exporting import is_exported
+from distinv.files.export.exporting import is_added_by_export, is_exported
 from distinv.files.parsing.cells import COLUMNS_MAX
 from distinv.files.questions import answer
 from distinv.files.reading.columns import ADDED_HEADINGS, Columns, ignore, positions_of
@@ -33,7 +34,8 @@ from distinv.files.suggesting.row_checks import sample_rows
 from distinv.files.suggesting.statuses import MEANINGS, USUAL, meaning_of
 from distinv.files.suggesting.topics import is_lot_detail, names_lot, names_price
 from distinv.files.suggesting.watched_table import WatchedTable
-from distinv.files.words import heading_of, scope_of
+from distinv.files.timing.spellings import is_time, tidied
+from distinv.files.words import heading_of, scope_of, words_for
 from distinv.layout import IGNORE, Layout, Meaning
 from distinv.model import Question
 
@@ -62,7 +64,15 @@ class GuessedTable(WatchedTable):
         while True:
             try:
                 chosen = Columns([*headings], self.wanted).choose(given)
+                added = [
+                    place
+                    for place in chosen.unused
+                    if is_added_by_export(headings[place], headings)
+                ]
+                dates = [place for place in chosen.unused if self._has_event_dates(headings, place)]
+                chosen.assign(IGNORE, *added, *dates)
                 columns = find_columns(chosen, self.locations, create=self.options.create is True)
+                columns.unused = sorted([*columns.unused, *dates])
                 if self.reads_in_stock:
                     _add_in_stock(columns)
                 return columns
@@ -71,6 +81,17 @@ class GuessedTable(WatchedTable):
                 if not self.is_draft or answered == given:
                     raise
                 given = answered
+
+    def _has_event_dates(self, headings: Sequence[str], position: int) -> bool:
+        """Return whether a heading such as `Delivered` stands above dates, and not quantities."""
+        heading = headings[position]
+        if not words_for("time_or_quantity").matches(heading):
+            return False
+        for row in islice(self.source(0, 0), HEADING_ROWS):
+            with suppress(LookupError):  # A title has fewer cells.
+                if is_time(tidied(str(row.cells[heading if self.is_json else position]))):
+                    return True
+        return False
 
     def find_date_key(self) -> None:
         """Read the first JSON key with dates as the day of the receipts."""
@@ -151,6 +172,7 @@ class GuessedTable(WatchedTable):
         mapped = positions_of(self.options.columns or (), headings)
         certain = {labels[position] for position in mapped.values()}
         certain.update(ADDED_HEADINGS)
+        certain.update(label for label in labels if is_added_by_export(label, headings))
         for label, role in roles.items():
             if label not in certain and heading_of(label) != heading_of(role):
                 self.unconfirmed.setdefault(label, role)

@@ -70,10 +70,11 @@ def _by_known_headings(sources: Mapping[str, Rows], blank: GuessedTable) -> Gues
     candidates = []
     errors_by_width: dict[int, InvalidRequest] = {}
     for name, source in sources.items():
+        with_rows = evolve(blank, source=source)
         for row in islice(source(0, 0), HEADING_ROWS):
             headings = opening.headings_in(row)
             try:
-                columns = blank.find_columns(headings)
+                columns = with_rows.find_columns(headings)
             except InvalidRequest as error:
                 errors_by_width.setdefault(_width(row), _with_line_number(error, row.line))
                 continue

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from distinv._util.messages import Message
@@ -17,12 +17,7 @@ DAY_END = "day-end"
 DAY_FIRST = "dmy"
 MONTH_FIRST = "mdy"
 
-AS_OF_NOW = Message("book the lines as of now")
-_USE_LABELS = {
-    USE: Message("book the lines at these times"),
-    DAY_START: Message("book the lines at the start of their day"),
-    DAY_END: Message("book the lines at the end of their day"),
-}
+_USES = (IGNORE, USE, DAY_START, DAY_END)
 
 
 class Choice(NamedTuple):
@@ -40,7 +35,7 @@ class Choice(NamedTuple):
 
     @property
     def is_valid(self) -> bool:
-        return self.use in (IGNORE, *_USE_LABELS) and self.order in ("", DAY_FIRST, MONTH_FIRST)
+        return self.use in _USES and self.order in ("", DAY_FIRST, MONTH_FIRST)
 
 
 def check_times(times: object) -> None:
@@ -61,18 +56,14 @@ def check_times(times: object) -> None:
     )
 
 
-def answers_for(label: str, orders: list[str], *, has_clock: bool) -> tuple[Answer, ...]:
-    """Return every way to treat a column, so that none of them leads to a further question."""
-    uses = [USE] if has_clock else [DAY_START, DAY_END]
+def answers_for(label: str, orders: Sequence[str]) -> list[Answer]:
+    """Return the answers that use a column, one for each possible order of day and month."""
     answers = []
     for order in orders:
-        for use in uses:
-            effect = _USE_LABELS[use]
-            if order == DAY_FIRST:
-                effect = Message("{effect}, with the day before the month", effect=effect)
-            elif order == MONTH_FIRST:
-                effect = Message("{effect}, with the month before the day", effect=effect)
-            value = f"{use},{order}" if order else use
-            answers.append(answer(effect, times={label: value}))
-    answers.append(answer(AS_OF_NOW, times={label: IGNORE}))
-    return tuple(answers)
+        effect = Message("use the dates under {label!r:.60}", label=label)
+        if order == DAY_FIRST:
+            effect = Message("{effect}, with the day before the month", effect=effect)
+        elif order == MONTH_FIRST:
+            effect = Message("{effect}, with the month before the day", effect=effect)
+        answers.append(answer(effect, times={label: f"{USE},{order}" if order else USE}))
+    return answers

@@ -13,6 +13,8 @@ from distinv.files.reading.columns import positions_of
 from distinv.files.reading.table import Table
 from distinv.files.timing.spellings import is_clock, is_time, tidied
 
+TITLE = "(title)"
+"""The label of a date above the headings, which counts as a column with one value."""
 _SAMPLE_CELLS = 10
 _SAMPLE_ROWS = 200
 """The first rows decide which columns hold times. Only empty columns are read further."""
@@ -30,11 +32,18 @@ class TimeColumn:
     day_place: int | str | None
     """The position or JSON key of the dates, or None if the file has only times of day."""
     clock_place: int | str | None = None
+    title_time: str = ""
+    title_words: str = ""
+    """For the `TITLE`, its date and the rest of its text."""
+
+    @property
+    def heading(self) -> str:
+        return self.title_words if self.title_time else self.label
 
     def cells(self) -> Iterator[tuple[int, str]]:
         """Yield the number and the written time of every line."""
         for row in _raw_rows(self.table):
-            cell = _cell_at(row, self.day_place)
+            cell = self.title_time or _cell_at(row, self.day_place)
             if self.clock_place is not None:
                 cell = f"{cell} {_cell_at(row, self.clock_place)}"
             yield row.line, cell
@@ -44,8 +53,6 @@ def time_columns(table: Table, chosen: Collection[str] = ()) -> list[TimeColumn]
     """Return the columns of dates. If there are none, return those with times of day.
 
     The `chosen` headings are dates whatever their cells say, so that bad cells get reported.
-
-    A time of day alone cannot date a line, but is still worth a warning.
     """
     samples = _samples(table)
     places = list(samples)
@@ -67,18 +74,29 @@ def time_columns(table: Table, chosen: Collection[str] = ()) -> list[TimeColumn]
     return columns
 
 
-def time_in_title(table: Table) -> str:
-    """Return the first date above the headings, with any time of day after it, or else "".
+def title_column(table: Table) -> TimeColumn | None:
+    """Return the date above the headings, as in "Stocktake of 2 March 2026 08:00".
 
-    A count sheet often states its time only once, as in "Stocktake of 2 March 2026 08:00".
+    Several dates give None, because they may be the ends of a period.
     """
+    columns = []
     for row in table.above:
         words = " ".join(map(str, row.cells)).split()[:_TITLE_WORDS]
-        for start in range(len(words)):
-            for length in range(_TIME_WORDS, 0, -1):  # The longest match includes the time of day.
-                text = " ".join(words[start : start + length]).strip("(),")
-                if is_time(text):
-                    return text
+        while text := _take_time(words):
+            columns.append(TimeColumn(table, TITLE, 0, None, text, " ".join(words).strip(" :")))
+    return columns[0] if len(columns) == 1 else None
+
+
+def _take_time(words: list[str]) -> str:
+    """Remove the first date from a list of words, and return it. Return "" if there is none."""
+    for start in range(len(words)):
+        for length in range(_TIME_WORDS, 0, -1):  # The longest match includes the time of day.
+            text = " ".join(words[start : start + length]).strip("(),")
+            # A date may begin with a weekday, which any short word would pass for.
+            is_padded = is_time(text.partition(" ")[2])
+            if is_time(text) and not is_padded:
+                del words[start : start + length]
+                return text
     return ""
 
 

@@ -1,16 +1,17 @@
-"""Give rows the times that the options `times` and `occurred_at` select."""
+"""Give each row its span and its time, from the file's dates and the options."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import suppress
 from datetime import date, datetime, time, timedelta, tzinfo
-from functools import cache
+from functools import cache, lru_cache
 
 from distinv._util.messages import Message, text_of
 from distinv._util.times import DAY_END as LAST_INSTANT
 from distinv._util.times import UnclearTime, on_local_day, parse_time
-from distinv._util.zones import local_offsets
+from distinv._util.zones import local_offsets, local_zone_name
+from distinv.api.arguments import time_us_of
 from distinv.api.history.names import COUNT
 from distinv.errors import InvalidRequest
 from distinv.files.questions import asking
@@ -18,12 +19,115 @@ from distinv.files.reading.cell_formats import is_blank, is_total
 from distinv.files.reading.columns import positions_of
 from distinv.files.reading.row_reader import Row
 from distinv.files.reading.table import Table
-from distinv.files.timing.choices import DAY_END, MONTH_FIRST, USE, Choice, answers_for, check_times
-from distinv.files.timing.columns import TimeColumn, time_columns
-from distinv.files.timing.lines import WrittenTimes
-from distinv.files.timing.spellings import read_time, tidied
+from distinv.files.timing.choices import (
+    DAY_END,
+    DAY_START,
+    MONTH_FIRST,
+    USE,
+    Choice,
+    answers_for,
+    check_times,
+)
+from distinv.files.timing.columns import TITLE, TimeColumn, time_columns, title_column
+from distinv.files.timing.headings import DateMeaning, is_departure, meaning_of, open_columns
+from distinv.files.timing.lines import LineTimes, WrittenTimes
+from distinv.files.timing.spans import BELIEVED_US, DAY_US, NOW, OPEN, UNDATED, UNDATED_LINE, Span
+from distinv.files.timing.spellings import WrittenTime, read_time, tidied
+from distinv.inventory.protocol.reasons import meaning_of as meaning_of_reason
 from distinv.layout import IGNORE
-from distinv.model import Question
+from distinv.model import Question, datetime_of
+
+_CACHED_CELLS = 1_024
+_NOT_YET = Span(OPEN, OPEN)
+"""The span of an order's line that moves now, unless another of its lines has a time."""
+
+
+class Reading:
+    """One way to get spans from a column. Unless a person chose it, it skips unreadable cells."""
+
+    def __init__(
+        self, column: TimeColumn, choice: Choice, meaning: DateMeaning, *, is_chosen: bool = False
+    ) -> None:
+        self.column = column
+        self.choice = choice
+        self.meaning = meaning
+        self.is_chosen = is_chosen
+        self._spans = column.table.spans
+        self._steady_zone = cache(_steady_zone)
+        self.span_of = lru_cache(_CACHED_CELLS)(self._span_of)
+
+    def _span_of(self, cell: str) -> Span | None:
+        """Return what a cell says, or None if nothing. A chosen reading raises InvalidRequest."""
+        text = tidied(cell)
+        if not text:
+            return None
+        written = read_time(text, month_first=self.choice.order == MONTH_FIRST)
+        if written is None and self.is_chosen:
+            raise InvalidRequest(Message("{text!r:.60} is not a date; correct it", text=text))
+        if written is None:
+            return None
+        span = self._period_of(written, text)
+        if span.start_us > self._spans.now_us + BELIEVED_US and not self.is_chosen:
+            return None
+        lasts_until_now = span.name and span.end_us >= self._spans.now_us
+        if lasts_until_now or self.meaning is DateMeaning.EARLIEST:
+            return Span(span.start_us, self._spans.open_end_us, str(written.day))
+        return span
+
+    def _period_of(self, written: WrittenTime, text: str) -> Span:
+        start_us = self._edge_us(written.day, time.min)
+        end_us = self._edge_us(written.day, LAST_INSTANT)
+        if written.clock is None:
+            if self.choice.use == DAY_START:
+                return Span(start_us, start_us)
+            if self.choice.use == DAY_END:
+                return Span(end_us, end_us)
+            return Span(start_us, end_us, str(written.day))
+        if instant := self._instant_of(written):
+            time_us = time_us_of(instant)
+            return Span(time_us, time_us)
+        if not self.is_chosen:  # In any zone, the time is within a day of the written date.
+            return Span(start_us - DAY_US, end_us + DAY_US, str(written.day))
+        raise InvalidRequest(
+            Message(
+                "the time {text!r:.60} is ambiguous; write it with an offset such as +01:00",
+                text=text,
+            )
+        )
+
+    def _edge_us(self, day: date, edge: time) -> int:
+        if zone := self._spans.zone or self._steady_zone(day):
+            return time_us_of(datetime.combine(day, edge, zone))
+        return time_us_of(on_local_day(day, edge))
+
+    def _instant_of(self, written: WrittenTime) -> datetime | None:
+        """Return the exact time, or None if its zone or a change of the clocks leaves it open."""
+        assert written.clock is not None
+        clock = written.clock.time
+        zone_name = written.clock.zone_name
+        if zone_name and zone_name not in local_offsets():
+            return None
+        if self._spans.zone and not clock.tzinfo and not zone_name:
+            first = datetime.combine(written.day, clock, self._spans.zone)
+            return first if first.utcoffset() == first.replace(fold=1).utcoffset() else None
+        if zone := clock.tzinfo or self._steady_zone(written.day):
+            return datetime.combine(written.day, clock, zone)
+        with suppress(UnclearTime):
+            return parse_time(f"{written.day} {clock}")
+        return None
+
+
+def readings_of(column: TimeColumn) -> list[Reading]:
+    """Return a reading for each plausible order of day and month, the likelier one first."""
+    written = WrittenTimes(column.cells())
+    orders = written.spelling().orders
+    if len(orders) > 1:
+        now_us = column.table.spans.now_us
+        latest_us = {order: LineTimes(written, order).latest_us for order in orders}
+        # Files list the past, and are mostly fresh.
+        past = [order for order in orders if latest_us[order] <= now_us + DAY_US]
+        orders = sorted(past or orders, key=lambda order: abs(now_us - latest_us[order]))
+    return [Reading(column, Choice(USE, order), meaning_of(column)) for order in orders]
 
 
 def choices_for(table: Table, columns: list[TimeColumn]) -> dict[str, Choice]:
@@ -43,6 +147,8 @@ def chosen_column(table: Table) -> TimeColumn | None:
     if not wanted or table.kind == "items":
         return None
     columns = time_columns(table, wanted)
+    if TITLE in wanted and (title := title_column(table)):
+        columns.append(title)
     positions = positions_of(wanted, [column.label for column in columns])
     for name in reversed(wanted):
         if name in positions:
@@ -52,57 +158,87 @@ def chosen_column(table: Table) -> TimeColumn | None:
 
 
 def dated_rows(table: Table) -> Iterator[Row]:
-    """Return the table's rows, with an `occurred_at` wherever the options give one."""
+    """Return the table's rows with their times, and record their spans in `table.spans`."""
     check_times(table.times)  # A layout may have been edited.
-    column = chosen_column(table)
-    if column is None and table.options.occurred_at is None:
+    if table.kind == "items":
         return table.rows()
-    if column is None:
+    reading = _reading_for(table)
+    table.reading = reading
+    if reading is None:
         return _completed(table, table.rows())
-    choice = _settled(column, choices_for(table, [column])[column.label])
     if table.wanted.subject == "stock":
-        return _completed(table, _at_earliest_shelves(column, choice))
-    return _completed(table, _with_times(column, choice))
+        return _completed(table, _at_earliest_shelves(reading))
+    return _completed(table, _with_times(reading))
+
+
+def _reading_for(table: Table) -> Reading | None:
+    """Return the column that a person has chosen, or else the one with the clearest heading."""
+    if column := chosen_column(table):
+        choice = _settled(column, choices_for(table, [column])[column.label])
+        return Reading(column, choice, DateMeaning.EVENT, is_chosen=True)
+    if table.heading_for("occurred_at"):
+        return None
+    columns = open_columns(table)
+    if any(column.label == "occurred_at" for column in columns):
+        return None  # The keys of a JSON file get their roles only when its rows are read.
+    # Every order has the date on which it was placed, but not all have been shipped.
+    columns.sort(
+        key=lambda column: (is_departure(column), column.label != table.heading_for("date"))
+    )
+    for meaning in DateMeaning.EVENT, DateMeaning.EARLIEST:
+        for column in columns:
+            if meaning_of(column) is meaning:
+                return readings_of(column)[0]
+    return None
 
 
 def _settled(column: TimeColumn, choice: Choice) -> Choice:
-    """Fit a choice to the way this file writes its dates. Ask if that leaves them ambiguous.
-
-    A saved choice may no longer fit: "use" does not say whether a line with only a day came before
-    or after that day's count.
-    """
+    """Fit a choice to the way this file writes its dates. Ask if that leaves them ambiguous."""
     spelling = WrittenTimes(column.cells()).spelling()
     orders = [choice.order] if choice.order in spelling.orders else spelling.orders
-    if len(orders) > 1:
-        text = Message(
-            "the dates in column {label!r:.60} may start with the day or with the month",
-            label=column.label,
-        )
-    elif choice.use == USE and spelling.has_dates and not spelling.has_clock:
-        text = Message("the dates in column {label!r:.60} have no time of day", label=column.label)
-    else:
+    if len(orders) == 1:
         return Choice(choice.use, orders[0])
-    answers = answers_for(column.label, orders, has_clock=spelling.has_clock)
-    raise asking(Question("time", column.label, text, answers))
+    text = Message(
+        "the dates in column {label!r:.60} may start with the day or with the month",
+        label=column.label,
+    )
+    raise asking(Question("time", column.label, text, tuple(answers_for(column.label, orders))))
 
 
-def _with_times(column: TimeColumn, choice: Choice) -> Iterator[Row]:
+def _with_times(reading: Reading) -> Iterator[Row]:
     """Yield the rows with the times of their lines. An unreadable time makes its row invalid."""
-    cells = column.cells()
-    zone_on = cache(_steady_zone)
+    table = reading.column.table
+    cells = reading.column.cells()
+    blank_span = _NOT_YET if is_departure(reading.column) else None
     line = 0
-    text = ""
-    for row in column.table.rows():
+    cell = ""
+    for row in table.rows():
         while line < row.line:  # A line can give no row, or several.
             line, cell = next(cells)
-            text = tidied(cell)
-        if text and not row.problem and not row.skip:
+        if not row.problem and not row.skip:
             try:
-                row.values["occurred_at"] = _instant_of(text, choice, zone_on)
+                if span := reading.span_of(cell) or blank_span:
+                    _place(table, row, span)
             except InvalidRequest as error:
                 if not is_total(str(row.values.get("sku", "total"))):  # A footer needs no time.
                     row = Row(row.line, row.values, text_of(error))
         yield row
+
+
+def _place(table: Table, row: Row, span: Span) -> None:
+    """Give a row the time at which its span is booked."""
+    if span.start_us == span.end_us != OPEN:
+        row.values["occurred_at"] = datetime_of(span.end_us)
+        return
+    if table.wanted.subject == "stock":
+        return  # A count needs its time of day.
+    stated = table.options.occurred_at
+    stated_us = time_us_of(stated) if isinstance(stated, datetime) else OPEN
+    if stated is not None and (span is _NOT_YET or span.start_us <= stated_us <= span.end_us):
+        return  # The option is more exact, and applies to the rows that are left without a time.
+    table.spans.record(row.line, span)
+    if time_us := table.spans.booking_time_us(span):
+        row.values["occurred_at"] = datetime_of(time_us)
 
 
 def _steady_zone(day: date) -> tzinfo | None:
@@ -112,45 +248,24 @@ def _steady_zone(day: date) -> tzinfo | None:
     return zone if zone == next_zone else None
 
 
-def _instant_of(text: str, choice: Choice, zone_on: Callable[[date], tzinfo | None]) -> datetime:
-    """Convert a cell to an exact time. Raises InvalidRequest.
-
-    An unclear zone is rejected, because a wrong hour can put a sale on the wrong side of a count.
-    """
-    written = read_time(text, month_first=choice.order == MONTH_FIRST)
-    if written is None:
-        raise InvalidRequest(Message("{text!r:.60} is not a date; correct it", text=text))
-    if written.clock is None:  # Among cells with times, this is how a workbook gives midnight.
-        return parse_time(str(written.day), LAST_INSTANT if choice.use == DAY_END else time.min)
-    if not written.clock.zone_name or written.clock.zone_name in local_offsets():
-        if zone := written.clock.time.tzinfo or zone_on(written.day):
-            return datetime.combine(written.day, written.clock.time, zone)
-        with suppress(UnclearTime):
-            return parse_time(f"{written.day} {written.clock.time}")
-    raise InvalidRequest(
-        Message(
-            "the time {text!r:.60} is ambiguous; write it with an offset such as +01:00", text=text
-        )
-    )
-
-
-def _at_earliest_shelves(column: TimeColumn, choice: Choice) -> Iterator[Row]:
+def _at_earliest_shelves(reading: Reading) -> Iterator[Row]:
     """Yield a sheet's rows, each at the earliest time of its level.
 
     An item's shelves are added up to one count, which has one time. With the earliest, a sale
     between two shelves leaves the stock too low rather than too high. A stocktake asks about such a
     sale instead, so its rows keep any time of their own.
     """
+    column = reading.column
     keeps_times = column.table.kind == "count"
     column.table.has_dated_parts = keeps_times
     earliest: dict[tuple[str, str], datetime] = {}
-    for row in _with_times(column, choice):
+    for row in _with_times(reading):
         counted_at = row.values.get("occurred_at")
         if isinstance(counted_at, datetime):
             level = _level_of(row)
             earliest[level] = min(counted_at, earliest.get(level, counted_at))
     has_several_times = False
-    for row in _with_times(column, choice):
+    for row in _with_times(reading):
         counted_at = earliest.get(_level_of(row))
         if counted_at is not None and keeps_times:
             row.values.setdefault("occurred_at", counted_at)
@@ -170,33 +285,64 @@ def _level_of(row: Row) -> tuple[str, str]:
 
 
 def _completed(table: Table, rows: Iterator[Row]) -> Iterator[Row]:
-    """Give the option `occurred_at` to rows without a time, and make dated `set` rows counts.
+    """Give a time to the rows without a date, if the options have one, and mark the counts.
 
     A `set` row that is no count would drop its time, and so undo the sales since then.
     """
-    default = table.options.occurred_at
-    undated_line = 0
+    spans = table.spans
+    default = _default_time(table)
+    is_count = table.kind == "set" and table.options.occurred_at == NOW
+    has_times = False
+    has_orders = table.kind == "orders" and not table.options.unnumbered_sales
+    dated_order = None
+    order_span = _NOT_YET
     for row in rows:
         values = row.values
-        if default is not None and is_blank(values.get("occurred_at")):
-            values["occurred_at"] = default
-        if "occurred_at" not in values:
-            if not undated_line and not row.problem and not row.skip:
-                undated_line = row.line
-        elif table.kind == "set":
+        written = values.get("occurred_at")
+        if isinstance(written, str) and is_blank(written):
+            del values["occurred_at"]
+        elif isinstance(written, str) and spans.zone:
+            with suppress(ValueError, OverflowError):  # Parsing the row reports this.
+                values["occurred_at"] = parse_time(written, zone=spans.zone)
+        span = spans.of_line(row.line)
+        if "occurred_at" in values or (span and span.name != UNDATED):
+            has_times = True
+            if has_orders:
+                dated_order = values.get("reference", dated_order)
+                order_span = span or _NOT_YET
+        elif dated_order and values.get("reference", dated_order) == dated_order:
+            spans.record(row.line, order_span)  # The order's lines share the time of its first.
+        else:
+            dated_order = None
+            if default:
+                values["occurred_at"] = default
+            if default and table.options.occurred_at is None:
+                spans.record(row.line, UNDATED_LINE)
+        if is_count or (table.kind == "set" and "occurred_at" in values):
             _mark_as_count(row)
         yield row
-    shares_times = table.kind == "orders" and not table.options.unnumbered_sales
-    if undated_line and not shares_times:
-        note = Message(
-            "lines without a time are booked as of now (see line {line})", line=undated_line
-        )
-        table.notes.append(note)
+    if has_times and table.names_zone:
+        zone = str(spans.zone or local_zone_name())
+        table.notes.append(Message("the file's times are read in the time zone {zone}", zone=zone))
+
+
+def _default_time(table: Table) -> datetime | None:
+    """Return the time of the rows that have no date, or None for the servers' present."""
+    stated = table.options.occurred_at
+    spans = table.spans
+    if isinstance(stated, datetime):
+        return stated
+    if stated == NOW:
+        return None if spans.open_end_us == OPEN else datetime_of(spans.open_end_us)
+    if table.wanted.subject == "stock":
+        return None
+    time_us = spans.booking_time_us(spans.undated._replace(start_us=0))
+    return None if time_us is None else datetime_of(time_us)
 
 
 def _mark_as_count(row: Row) -> None:
     """Give a row the only reason with which `set_on_hand` uses a time. Its own goes to the note."""
     reason = row.values.get("reason", COUNT)
-    if reason != COUNT:
+    if meaning_of_reason(str(reason)) != COUNT:
         row.values["note"] = f"{reason} {row.values.get('note', '')}".strip()
     row.values["reason"] = COUNT

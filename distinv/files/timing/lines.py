@@ -1,4 +1,4 @@
-"""The time of each line of a file under one reading of a column, and doubts about such a time."""
+"""The time of each line of a file under one reading of a column."""
 
 from __future__ import annotations
 
@@ -6,10 +6,8 @@ import re
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from sys import intern
-from typing import NamedTuple
 
 from distinv.config import SECOND
-from distinv.files.reading.import_rows import ImportRow
 from distinv.files.timing.choices import MONTH_FIRST
 from distinv.files.timing.spellings import (
     CELL_CHARS_MAX,
@@ -20,19 +18,8 @@ from distinv.files.timing.spellings import (
     tidied,
 )
 
-DAY_US = 86_400 * SECOND
-RECENT_US = 7 * DAY_US
-"""Paperwork is usually entered within this time."""
 _MINUTES = re.compile(r"([^:+]{1,50}):(\d\d(?::\d\d)?)(?:[.,]\d+)?(.{0,20})$")
 """Captures the text up to the hour, the minutes with any seconds, and a suffix such as PM."""
-
-
-class Doubt(NamedTuple):
-    """A row whose time would change the stock."""
-
-    row: ImportRow
-    is_serious: bool
-    """Whether the figures suggest that the time is meant. If not, the import only warns."""
 
 
 class WrittenTimes:
@@ -87,27 +74,9 @@ class LineTimes:
             if time is not None:
                 self._hours[hour] = time.period()
         starts_us = [period.start_us for period in self._hours.values()]
-        self.earliest_us = min(starts_us, default=0)
         self.latest_us = max(starts_us, default=0)
-        """The first and the last time, rounded down to the hour."""
+        """The last time, rounded down to the hour."""
 
     def of(self, line: int) -> TimeSpan | None:
         """Return the time of a line, or None if it has no readable one."""
         return self._written.period_of(line, self._hours)
-
-    def all_contain(self, time_us: int) -> bool:
-        """Return whether a time is within every line's minute or, for a plain date, its day."""
-        periods = filter(None, map(self.of, range(self._written.lines_by_hour.total())))
-        return all(period.start_us <= time_us < period.end_us for period in periods)
-
-    def are_recent(self, now_us: int) -> bool:
-        """Return whether the times look like fresh paperwork, unlike dates of creation."""
-        return now_us - self.earliest_us <= RECENT_US and self.latest_us - now_us <= DAY_US
-
-    def are_mostly_after(self, time_us: int) -> bool:
-        """Return whether most lines are later, as expiry dates are. One typo must not decide."""
-        majority = 0
-        for hour, period in self._hours.items():
-            lines = self._written.lines_by_hour[hour]
-            majority += lines if period.start_us > time_us else -lines
-        return majority > 0

@@ -1,150 +1,248 @@
-"""Find the levels that a plain `set_on_hand` has overwritten since a time.
+"""Ask when the figures of an earlier stock list were true, once a row's span begins before it.
 
-The servers keep no list of overwrites, so this reads the history. The cost must follow the
-file, and not the history. If too much has been booked, a sample of levels is read instead, which
-still finds a stock list. Archived overwrites are not found.
+A list that was loaded without a time has *overwritten* its levels. The servers cannot tell which
+late movements it includes, so the answer turns its figures into counts.
+
+The servers keep no list of overwrites, so this reads the history. If too much has been booked, a
+sample of levels is read instead, which still finds a stock list. Archived overwrites are not found.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
-from functools import partial
-from math import ceil
+from math import ceil, inf
 from typing import NamedTuple
 
-from distinv.api import paging, query_builders
+from distinv._util.messages import Message
+from distinv.api import calls
 from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
 from distinv.api.history.commands import PastCommand
+from distinv.api.history.counts import LatestCount, latest_counts
 from distinv.api.history.names import COUNT
 from distinv.api.history.reading import commands_since, reading_cost
-from distinv.api.many_lists import page_rows_for
-from distinv.api.query_builders import PreparedQuery
-from distinv.errors import Unavailable, VersionMismatch
+from distinv.errors import InvalidRequest, Unavailable, VersionMismatch
+from distinv.files.booking.booked_rows import latest_entries
+from distinv.files.booking.marks import read_mark
+from distinv.files.questions import answer, asking
+from distinv.files.reading.import_rows import ImportRow
+from distinv.files.reading.table import Table
+from distinv.files.timing.spans import answered_time_us
+from distinv.inventory.protocol.commands import Metadata, SetOnHand
 from distinv.inventory.protocol.level_key import LevelKey
-from distinv.model import Cursor, LedgerEntry, Page
+from distinv.model import LedgerEntry, Question
 
-_FIRST_PAGE_ROWS = 100
-"""Usually, little has been booked since the file's times."""
-_LEDGER_PAGES = 3
-_HISTORY_LINES_MIN = 50_000
-_HISTORY_LINES_PER_LEVEL = 20
-_SAMPLED_LEVELS = 20
+FIGURES_TIME = "figures_time"
+"""The kind of the question. Its subject is the earlier list, or "" for the file itself."""
+ENTERED = "entered"
+"""The value of `list_times` for figures that were current when they were entered."""
+_BY_HAND = "by-hand"
+"""The name of the overwrites that no import has sent."""
+_HISTORY_LINES_MIN = 5_000
+_HISTORY_LINES_PER_LEVEL = 5
+_SAMPLED_LEVELS = 10
+_SAMPLED_ENTRIES = 300
+_COUNTS_PER_COMMAND = 20
+"""The servers search the history for each back-dated count, and limit that work per command."""
 
 
-class _Mark(NamedTuple):
+class _Overwrite(NamedTuple):
     """An overwrite of a level or, if it `reverses` a seq, a reversal there."""
 
     level: LevelKey
     seq: int
     time_us: int
     reverses: int | None
+    quantity: int
+    list_name: str
 
 
-class OverwriteSearch:
-    """One search. Call `run`, and then read `found_us` and `is_complete`."""
+class EarlierLists:
+    """Call `load` before the preview, `ask` after it, and `record` before the first command."""
 
-    def __init__(self, backend: Backend, since_us: Mapping[LevelKey, int]) -> None:
-        """`since_us` has at least one level, each with the time after which to search."""
+    def __init__(self, backend: Backend, table: Table) -> None:
         self._backend = backend
-        self._since_us = since_us
-        self._reversed: set[tuple[LevelKey, int]] = set()
-        self.found_us: dict[LevelKey, int] = {}
-        """The time of each level's latest overwrite that is still in force."""
-        self.is_complete = True
+        self._table = table
+        self._answers = table.options.list_times or {}
+        self._figures: dict[LevelKey, int] = {}
+        self.counts: dict[LevelKey, LatestCount] = {}
+        """The counts that the answers make of the lists."""
 
-    async def run(self) -> None:
-        earliest_us = min(self._since_us.values())
-        if self._backend.is_partitioned:  # Partitions share a ledger, but no history.
-            has_read_all = await self._read_ledger(
-                self._backend, earliest_us, _LEDGER_PAGES, paging.PAGE_ROWS
-            )
-        else:
-            has_read_all = await self._read_history(earliest_us)
-        if not has_read_all:
-            await self._read_sample()
-
-    async def _read_history(self, since_us: int) -> bool:
-        """Read the commands since a time, which is far cheaper than reading their entries.
-
-        Return False if they are too many, or if some are lost or unreadable.
-        """
-        budget = _HISTORY_LINES_MIN + _HISTORY_LINES_PER_LEVEL * len(self._since_us)
-        marks: list[_Mark] = []
-        has_read_all = False
-        with suppress(Unavailable, VersionMismatch):
-            async for commands in await commands_since(self._backend, since_us):
-                marks += _marks_of(commands)
-                budget -= sum(map(reading_cost, commands))
-                if budget < 0:
-                    break
-            has_read_all = budget >= 0
-        for mark in reversed(marks):
-            self._add(mark)
-        return has_read_all
-
-    async def _read_sample(self) -> None:
-        levels = list(self._since_us)
-        sample = levels[:: ceil(len(levels) / _SAMPLED_LEVELS)]
-        self.is_complete = len(sample) == len(levels)
-        page_rows = page_rows_for(len(sample))
-        later_rows = max(1, _SAMPLED_LEVELS // len(sample) - 1) * paging.PAGE_ROWS
-        pages = 1 + ceil(later_rows / page_rows)
-
-        async def read(backend: Backend, level: LevelKey) -> bool:
-            return await self._read_ledger(backend, self._since_us[level], pages, page_rows, level)
-
-        self.is_complete &= all(await self._backend.run_each(read, sample))
-
-    async def _read_ledger(
-        self,
-        backend: Backend,
-        since_us: int,
-        pages: int,
-        page_rows: int,
-        only: LevelKey | None = None,
-    ) -> bool:
-        """Read the entries back to a time. Return False if these pages are too few."""
-        sku, location = only or (None, None)
-        # `since` would be rejected if that time is archived.
-        listing = partial(query_builders.ledger, sku=sku, location=location, newest_first=True)
-
-        def query_after(after: Cursor | None) -> PreparedQuery[Page[LedgerEntry]]:
-            return listing(after=after, limit=page_rows if cursor else _FIRST_PAGE_ROWS)
-
-        cursor: Cursor | None = None
-        for _ in range(pages):
-            page = await backend.query_page(query_after, cursor)
-            for entry in page:
-                if entry.reverses or _is_overwrite(entry.kind, entry.reason):
-                    time_us = time_us_of(min(entry.occurred_at or entry.at, entry.at))
-                    level = entry.sku, entry.location
-                    self._add(_Mark(level, entry.seq, time_us, entry.reverses))
-            cursor = page.next
-            if cursor is None or (page.items and time_us_of(page.items[-1].at) <= since_us):
-                return True
-        return False
-
-    def _add(self, mark: _Mark) -> None:
-        """Take the next older mark into account. Adding a mark again is harmless."""
-        level = mark.level
-        if level not in self._since_us or (level, mark.seq) in self._reversed:
+    async def load(self, rows: Iterable[ImportRow]) -> None:
+        """Find the answered lists, in the partitions that the file's rows belong to."""
+        if not self._answers:
             return
-        if mark.reverses:
-            self._reversed.add((level, mark.reverses))
-        elif mark.time_us > self.found_us.get(level, self._since_us[level]):
-            self.found_us[level] = mark.time_us
+        backend = self._backend
+        clusters = await backend.run_blocking(lambda: {backend.cluster_of(row.sku) for row in rows})
+        found: dict[LevelKey, _Overwrite] = {}
+        for cluster in clusters:
+            found |= await _all_overwrites(cluster)
+        answered = [level for level in found if found[level].list_name in self._answers]
+        counts = await latest_counts(self._backend, answered)
+        for level in answered:
+            overwrite = found[level]
+            count = counts.get(level)
+            if _is_counted(overwrite, count):
+                continue
+            time_us = self._answered_us(overwrite)
+            if count and count.applied_seq:  # The list has replaced that count.
+                time_us = max(time_us, count.time_us + 1)
+            self._figures[level] = overwrite.quantity
+            self.counts[level] = LatestCount(*level, time_us, overwrite.seq + 1, 0)
+
+    def _answered_us(self, overwrite: _Overwrite) -> int:
+        text = self._answers[overwrite.list_name]
+        if text == ENTERED:
+            return overwrite.time_us
+        time_us = answered_time_us(text)
+        if time_us > overwrite.time_us:
+            raise InvalidRequest(
+                Message(
+                    "the stock list was loaded at {time}, so its figures cannot be of a later time",
+                    time=self._table.spans.shown(overwrite.time_us),
+                )
+            )
+        return time_us
+
+    async def ask(
+        self, starts_us: Mapping[LevelKey, int], counts: Mapping[LevelKey, LatestCount]
+    ) -> None:
+        """Raise AnswerNeeded if an overwrite follows the start of its level's earliest span."""
+        since_us = dict(starts_us)
+        for level, count in counts.items():
+            if level in since_us and count.applied_seq:
+                since_us[level] = max(since_us[level], count.time_us)
+        if not since_us:
+            return
+        lists: dict[str, _Overwrite] = {}
+        for level, overwrite in (await _likely_overwrites(self._backend, since_us)).items():
+            is_later = overwrite.time_us > since_us.get(level, inf)
+            if is_later and not _is_counted(overwrite, counts.get(level)):
+                lists.setdefault(overwrite.list_name, overwrite)
+        if lists:
+            raise asking(*map(self._question, lists.values()))
+
+    def _question(self, overwrite: _Overwrite) -> Question:
+        time = self._table.spans.shown(overwrite.time_us)
+        text = Message(
+            "the stock of {sku!r} was overwritten at {time} with a figure that has no time, and "
+            "may already include goods in this file",
+            sku=overwrite.level[0],
+            time=time,
+        )
+        label = Message("take the figures as true when they were entered, at {time}", time=time)
+        entered = answer(label, list_times={overwrite.list_name: ENTERED})
+        return Question(FIGURES_TIME, overwrite.list_name, text, (entered,))
+
+    async def record(self) -> None:
+        """Book the counts. They move no stock, because the overwrites have followed them."""
+        levels = list(self.counts)
+        for start in range(0, len(levels), _COUNTS_PER_COMMAND):
+            operations = []
+            for sku, location in levels[start : start + _COUNTS_PER_COMMAND]:
+                about = Metadata(COUNT, occurred=self.counts[sku, location].time_us)
+                quantity = self._figures[sku, location]
+                operations.append(SetOnHand(sku, quantity, location, force=True, about=about))
+            await self._backend.send(calls.together(operations, None), None)
 
 
-def _is_overwrite(kind: str, reason: str) -> bool:
+def _is_counted(overwrite: _Overwrite, count: LatestCount | None) -> bool:
+    """Return whether a count was entered afterwards, as one is by an answer."""
+    return count is not None and count.applied_seq > overwrite.seq
+
+
+def is_overwrite(kind: str, reason: str) -> bool:
     return kind == "set_on_hand" and reason != COUNT
 
 
-def _marks_of(commands: Iterable[PastCommand]) -> Iterator[_Mark]:
+async def overwrite_times(
+    backend: Backend, since_us: Mapping[LevelKey, int]
+) -> dict[LevelKey, int]:
+    """Return the time of each level's latest overwrite, if that follows the level's own time."""
+    found = await _likely_overwrites(backend, since_us)
+    return {
+        level: overwrite.time_us
+        for level, overwrite in found.items()
+        if overwrite.time_us > since_us.get(level, inf)
+    }
+
+
+async def _all_overwrites(cluster: Backend) -> dict[LevelKey, _Overwrite]:
+    found = await _in_history(cluster, 0, inf)
+    if found is None:
+        found = list(_in_ledger(await latest_entries(cluster, 0)))
+    return _in_force(found)
+
+
+async def _likely_overwrites(
+    backend: Backend, since_us: Mapping[LevelKey, int]
+) -> dict[LevelKey, _Overwrite]:
+    """Search at a cost that follows the size of the file, and not that of the history."""
+    budget = _HISTORY_LINES_MIN + _HISTORY_LINES_PER_LEVEL * len(since_us)
+    found = await _in_history(backend, min(since_us.values()), budget)
+    if found is not None:
+        return _in_force(found)
+
+    async def search(backend: Backend, level: LevelKey) -> list[LedgerEntry]:
+        sku, location = level
+        cluster = backend.cluster_of(sku)
+        return await latest_entries(
+            cluster, since_us[level], _SAMPLED_ENTRIES, sku=sku, location=location
+        )
+
+    levels = list(since_us)
+    sample = levels[:: ceil(len(levels) / _SAMPLED_LEVELS)]
+    ledgers = await backend.run_each(search, sample)
+    return _in_force(_in_ledger([entry for entries in ledgers for entry in entries]))
+
+
+async def _in_history(backend: Backend, since_us: int, budget: float) -> list[_Overwrite] | None:
+    """Return the overwrites, newest first, or None if the commands are too many or unreadable."""
+    if backend.is_partitioned:  # Partitions share a ledger, but no history.
+        return None
+    found: list[_Overwrite] = []
+    with suppress(Unavailable, VersionMismatch):
+        async for commands in await commands_since(backend, since_us):
+            found += _in_commands(commands)
+            budget -= sum(map(reading_cost, commands))
+            if budget < 0:
+                return None
+        return found[::-1]
+    return None
+
+
+def _in_commands(commands: Iterable[PastCommand]) -> Iterator[_Overwrite]:
     for command in commands:
         for effect in command.effects:
-            if effect.reverses or _is_overwrite(effect.kind_name, effect.reason):
-                time_us = min(effect.about.occurred_at_us or command.time_us, command.time_us)
-                for line in effect.lines:
-                    yield _Mark((line.sku, line.location), command.seq, time_us, effect.reverses)
+            if not effect.reverses and not is_overwrite(effect.kind_name, effect.reason):
+                continue
+            name = read_mark(effect.about.note).import_id or _BY_HAND
+            time_us = min(effect.about.occurred_at_us or command.time_us, command.time_us)
+            for line in effect.lines:
+                level = line.sku, line.location
+                quantity = line.on_hand - line.shortfall
+                yield _Overwrite(level, command.seq, time_us, effect.reverses, quantity, name)
+
+
+def _in_ledger(entries: Iterable[LedgerEntry]) -> Iterator[_Overwrite]:
+    for entry in entries:
+        if entry.reverses or is_overwrite(entry.kind, entry.reason):
+            time_us = time_us_of(min(entry.occurred_at or entry.at, entry.at))
+            name = read_mark(entry.note or "").import_id or _BY_HAND
+            level = entry.sku, entry.location
+            yield _Overwrite(level, entry.seq, time_us, entry.reverses, entry.on_hand_after, name)
+
+
+def _in_force(newest_first: Iterable[_Overwrite]) -> dict[LevelKey, _Overwrite]:
+    """Return each level's latest overwrite that has not been reversed."""
+    reversed_seqs: set[tuple[LevelKey, int]] = set()
+    found: dict[LevelKey, _Overwrite] = {}
+    for overwrite in newest_first:
+        if (overwrite.level, overwrite.seq) in reversed_seqs:
+            continue
+        if overwrite.reverses:
+            reversed_seqs.add((overwrite.level, overwrite.reverses))
+        else:
+            found.setdefault(overwrite.level, overwrite)
+    return found

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime, timedelta, tzinfo
 
 from distinv._util.times import UnknownZone, parse_time
 from distinv.model import datetime_of
@@ -14,10 +14,10 @@ _CLOCK_AHEAD = timedelta(minutes=5)
 FIELD_CHARS = len("2026-12-31T23:59")
 
 
-def past_time(visit: Visit, text: str, problem: str) -> datetime:
+def past_time(visit: Visit, text: str, problem: str, zone: tzinfo | None = None) -> datetime:
     """Parse a time. Raises FormError with `problem` if the time is unclear or in the future."""
     try:
-        time = parse_time(text)
+        time = parse_time(text, zone=zone)
     except UnknownZone as error:
         raise FormError(visit.explain(error)) from None
     except (ValueError, OverflowError):

@@ -9,6 +9,7 @@ from typing import TypeAlias
 
 import pytest
 from support.cli.command_line import CommandLine, stocked
+from support.files.exports import without_time
 
 from distinv import ImportReport, InventoryStore, LineError
 from distinv.cli.files.report import summary_of
@@ -57,7 +58,7 @@ def test_import_dry_run_shows_what_would_change(shop: CommandLine, write: Write)
     stocked(shop, "imp-4")
     stocked(shop, "imp-unlisted")
     file = write("count.csv", "Code,Stock,Price", "imp-4,7,1.20", "imp-5,3,2.00", "imp-6,,0.10")
-    tried = shop("import", file, "--kind", "set", "--dry-run")
+    tried = shop("import", file, "--kind", "set", "--occurred-at", "now", "--dry-run")
     assert tried.status == 0
     unlisted, *lines = tried.out.splitlines()
     assert unlisted.startswith("note: these items have no quantity in the list, and keep their")
@@ -117,7 +118,10 @@ def test_count_import_records_scans(shop: CommandLine, write: Write) -> None:
     stocked(shop, "4006381333931")
     count = str(shop("count", "open", "--json").json["id"])
     file = write("scans.txt", "4006381333931", "4006381333931")
-    assert shop("count", "import", count, file).out.splitlines()[-1] == "2 lines, 2 applied"
+    assert (
+        shop("count", "import", count, file, "--occurred-at", "now").out.splitlines()[-1]
+        == "2 lines, 2 applied"
+    )
     assert shop("count", "show", count, "--json").json["lines"][0]["counted"] == 2
     again = write("more.txt", "4006381333931", "4006381333931", "4006381333931")
     assert "was counted already" in shop("count", "import", count, again).out
@@ -156,7 +160,7 @@ def test_export_writes_a_file_and_reports_its_seq_and_digest(
     file = tmp_path / "stock.csv"
     reported = shop("export", str(file), "--json").json
     assert reported["digest"] == shop("digest", "--json").json["digest"]
-    assert '"export-1","main",7\n' in file.read_text("utf-8")
+    assert '"export-1","main",7\n' in without_time(file)
     assert f"{reported['rows']} rows at seq {reported['seq']}" in shop("export", str(file)).out
     assert shop("export", "-").status == 2
 
@@ -193,7 +197,8 @@ def test_verify_rejects_a_directory_without_a_store(distinv: CommandLine, tmp_pa
 def test_undo_takes_an_import_back_and_lists_the_rest(shop: CommandLine, write: Write) -> None:
     stocked(shop, "imp-undo")
     file = write("wrong.csv", "sku,on_hand", "imp-undo,100")
-    wrong = shop("import", file, "--kind", "set").out.splitlines()[0].split()[-1]
+    imported = shop("import", file, "--kind", "set", "--occurred-at", "now")
+    wrong = imported.out.splitlines()[0].split()[-1]
     shop("ship", "imp-undo=15")
     preview = shop("import", "--undo", wrong, "--dry-run", "--json")
     assert (preview.status, preview.json["changes"][0]["quantity"]) == (1, -85)
@@ -211,7 +216,7 @@ def test_undo_takes_an_import_back_and_lists_the_rest(shop: CommandLine, write: 
 def test_undone_import_cannot_be_reversed(shop: CommandLine, write: Write, kind: str) -> None:
     stocked(shop, f"imp-twice-{kind}")
     file = write("wrong.csv", "sku,quantity", f"imp-twice-{kind},3")
-    wrong = shop("import", "--kind", kind, file, "--json").json
+    wrong = shop("import", "--kind", kind, file, "--occurred-at", "now", "--json").json
     undo = shop("import", "--undo", wrong["import_id"], "--json").json
     ran = shop("reverse", str(wrong["seq"]))
     assert (ran.status, "was reversed" in ran.err) == (1, True)

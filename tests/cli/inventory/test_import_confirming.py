@@ -59,15 +59,18 @@ def on_hand(shop, sku, location="main"):
 def test_foreign_file_with_lots_and_branches_is_confirmed_once(shop, file, at_terminal, unattended):
     file.write_text(FOREIGN + "tee;L1;Oulu;400;[b]\x1b[5m\ntee;L2;Oulu;1.000;\ntee;L1;Turku;2;\n")
     roles = "1=sku", "2=batch", "2=lot", "3=location", "4=on_hand"
-    status, shown = at_terminal("y", *roles, "a1", "y")
+    status, shown = at_terminal("y", *roles, "a1", "a1", "y")
     assert status == 0, shown
     for text in "Oulu | Turku", "[b]\ufffd[5m", "Choose one of these roles", "1400", "total units":
         assert text in shown
     assert [on_hand(shop, "tee", at) for at in ("Oulu", "Turku")] == [1400, 2]
     file.write_text(FOREIGN + "tee;L1;Oulu;3;\ntee;L3;Oulu;2.000;\n")
-    assert (at_terminal()[0], on_hand(shop, "tee", "Oulu")) == (0, 2003)
+    assert (at_terminal("a1", "y")[0], on_hand(shop, "tee", "Oulu")) == (0, 2003)
     file.write_text(FOREIGN + "tee;L1;Oulu;7;\n")
-    assert (unattended("--no-guess").status, on_hand(shop, "tee", "Oulu")) == (0, 7)
+    assert (
+        unattended("--no-guess", "--occurred-at", "now").status,
+        on_hand(shop, "tee", "Oulu"),
+    ) == (0, 7)
 
 
 @pytest.mark.slow
@@ -82,11 +85,12 @@ def test_unconfirmed_layout_is_neither_booked_nor_saved(shop, file, at_terminal,
 @pytest.mark.slow
 def test_chosen_location_is_not_assumed_for_the_next_file(shop, file, at_terminal, unattended):
     file.write_text("Code,Stock\nsuola,4\n")
-    assert at_terminal("location=Vaasa", "y")[0] == 0
+    assert at_terminal("location=Vaasa", "time=soon", "time=2026-01-31 08:00", "y")[0] == 0
     file.write_text("Code,Stock\nsuola,6\n")
     assert (unattended().status, on_hand(shop, "suola", "Vaasa")) == (2, 4)
     (layout,) = file.parent.rglob("*.toml")
-    assert (unattended("--layout", str(layout)).status, on_hand(shop, "suola", "Vaasa")) == (0, 6)
+    ran = unattended("--layout", str(layout), "--occurred-at", "now")
+    assert (ran.status, on_hand(shop, "suola", "Vaasa")) == (0, 6)
 
 
 def test_question_about_the_encoding_is_answered_once(shop, file, unattended):

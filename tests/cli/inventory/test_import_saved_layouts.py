@@ -13,6 +13,8 @@ from distinv.cli.files.column_table import ROLE_MEANINGS
 from distinv.files.parsing import workbook
 from distinv.files.reading.import_rows import FILE_KINDS
 
+pytestmark = pytest.mark.usefixtures("current_files")
+
 
 @pytest.fixture
 def store():
@@ -418,13 +420,6 @@ def test_run_that_books_confirms_no_new_column(run, old, new, answer):
     assert run(new, f"{job} {answer}").status == 0
     ran = run(new, f"{job} --no-guess")
     assert (ran.status, "warning" in ran.err) == (0, False)
-
-
-@pytest.mark.slow
-def test_unused_date_under_confirmed_headings_warns_without_a_prompt(run):
-    run("SKU,Qty,Date\nMUG,1,\n", "receive", "y")
-    ran = run("SKU,Qty,Date\nMUG,2,2020-03-04\n", "receive", "q")
-    assert (ran.status, "--when Date=ignore" in ran.err) == (0, True)
 
 
 @pytest.mark.slow

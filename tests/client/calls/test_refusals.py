@@ -13,6 +13,8 @@ from distinv.testing import MemoryCluster, jumping_clock
 from distinv.wire.key_file import load_key
 from distinv.wire.keyring import make_credential
 
+pytestmark = pytest.mark.usefixtures("current_files")
+
 PLAIN = "9 of 'B' wanted at 'main', 0 available."
 HINT = " Other locations have stock: 5 of 'B' at 'annex'."
 SETUP = [

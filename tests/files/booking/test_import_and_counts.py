@@ -10,6 +10,8 @@ import pytest
 
 from distinv import ImportReport, InventoryStore, Line, calls
 
+pytestmark = pytest.mark.usefixtures("current_files")
+
 LONG_AGO = datetime(2020, 1, 1, tzinfo=UTC)
 
 
@@ -24,20 +26,18 @@ def load(store: InventoryStore, kind: str, rows: str, **options: Any) -> ImportR
 
 
 @pytest.mark.slow
-def test_set_import_is_a_physical_count_only_with_the_reason_count(shop: InventoryStore) -> None:
-    load(shop, "set", "sku,on_hand,reason A,7,count B,7,")
+def test_set_import_with_a_time_is_a_physical_count(shop: InventoryStore) -> None:
+    load(shop, "set", "sku,on_hand,reason A,7,count B,7,", occurred_at="now")
     receipt = shop.ship({"A": 1, "B": 1}, occurred_at=LONG_AGO)
-    assert receipt.already_counted == (Line("A", -1, "main"),)
+    assert receipt.already_counted == (Line("A", -1, "main"), Line("B", -1, "main"))
 
 
 @pytest.mark.slow
-def test_imported_movement_is_late_only_if_it_has_occurred_at(shop: InventoryStore) -> None:
+def test_imported_movement_is_late_if_it_has_an_earlier_time(shop: InventoryStore) -> None:
     shop.set_on_hand("A", 10, force=True, reason="count")
     load(shop, "receive", "sku,quantity,occurred_at A,5,2020-01-01T00:00Z")
     load(shop, "orders", "reference,sku,quantity,occurred_at 1,B,1,2020-01-01T00:00Z 1,A,2,")
     assert shop.level("A").on_hand == 10
-    report = load(shop, "receive", "sku,quantity,Date B,1, A,4,2020-01-01T00:00Z")
-    assert (report.unused_columns, shop.level("A").on_hand) == (("Date",), 14)
     report = load(shop, "adjust", "sku,quantity,occurred_at A,5,2020-01-01")
     assert "must be a date and time" in report.errors[0].message
 

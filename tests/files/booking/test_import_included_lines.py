@@ -1,4 +1,4 @@
-"""The doubt about lines that a count or an overwrite may already include."""
+"""Returns, cancellations and late lines that a count or an overwrite may already include."""
 
 import pytest
 from support.dated_shop import DatedShop, hour
@@ -6,7 +6,7 @@ from support.files.text_imports import write_lines
 from support.inventory.archiving import archive_up_to
 from support.overwrites import overwrite_call, send_overwrite
 
-from distinv import calls
+from distinv import AnswerNeeded, calls
 from distinv.api.backend import backend_of
 from distinv.files.reviewing.review import confirmed
 from distinv.files.timing import overwrites
@@ -37,16 +37,32 @@ def doubt(shop, tmp_path):
     return load
 
 
+def question_of(load, *lines, **options):
+    with pytest.raises(AnswerNeeded) as asked:
+        load(*lines, **options)
+    (question,) = asked.value.questions
+    return question
+
+
 @pytest.mark.parametrize("line", ["1,MUG,3,3,paid", "1,MUG,3,,returned", "1-R,MUG,-3,,paid"])
-def test_undated_return_after_a_count_is_booked_with_a_doubt(shop, doubt, line, caplog):
+@pytest.mark.parametrize(("counted", "side"), [(20, 0), (17, 1)])
+def test_undated_return_asks_for_its_side_of_a_count(shop, doubt, line, counted, side):
     doubt(ORDERS, "1,MUG,3,,paid")
-    shop.at(10).count_mugs(17)
+    shop.at(10).count_mugs(counted)
     shop.at(12)
-    assert doubt(ORDERS, line, dry_run=True)
-    assert "counted since the sale ('MUG' in line 2)" in doubt(ORDERS, line)
-    assert caplog.messages[-1].endswith("after the import")
+    answer = question_of(doubt, ORDERS, line).answers[side]
+    assert not doubt(ORDERS, line, **answer.options)
     assert not doubt(ORDERS, line)
     assert shop.mugs == 20
+
+
+def test_old_returns_in_a_first_export_share_one_question(shop, doubt):
+    shop.at(10).count_mugs(20)
+    shop.at(20)
+    old = [f"{number},MUG,3,{hour(number)},1" for number in (1, 2, 3)]
+    lines = f"{DATED},returned_quantity", *old, f"4,MUG,3,{hour(15)},1"
+    doubt(*lines, **question_of(doubt, *lines).answers[0].options)
+    assert shop.mugs == 18
 
 
 @pytest.mark.parametrize("counted", [17, 20])
@@ -75,49 +91,43 @@ def test_cancellation_during_a_stocktake_is_booked_with_a_doubt(shop, doubt):
 def test_cancellation_and_return_of_a_later_sale_cause_no_doubt(shop, doubt):
     shop.at(10).count_mugs(20)
     shop.at(12).ship({"MUG": 2}, reference="2")
-    doubt(ORDERS, "1,MUG,3,,paid")
-    assert not doubt(ORDERS, "1,MUG,3,,cancelled", "2,MUG,2,1,paid", "3,MUG,2,1,paid")
+    doubt(ORDERS, "1,MUG,3,,paid", occurred_at="now")
+    lines = "1,MUG,3,,cancelled", "2,MUG,2,1,paid", "3,MUG,2,1,paid"
+    assert not doubt(ORDERS, *lines, occurred_at="now")
 
 
-@pytest.mark.parametrize(("kind", "mugs"), [("orders", 16), ("receive", 24), ("adjust", 24)])
-def test_line_before_an_overwrite_is_booked_with_a_doubt(shop, doubt, kind, mugs):
+@pytest.mark.parametrize(("kind", "sign"), [("orders", -1), ("receive", 1), ("adjust", 1)])
+@pytest.mark.parametrize(("true_at", "units"), [(8, 4), (9.5, 1)])
+def test_line_before_an_overwrite_asks_for_its_time(shop, doubt, kind, sign, true_at, units):
     send_overwrite(shop.at(10), "MUG", 20)
     shop.at(12)
     lines = DATED, f"1,MUG,1,{hour(11)}", f"2,MUG,3,{hour(9)}"
-    assert "overwritten ('MUG' in line 3)" in doubt(*lines, kind=kind, happened=True)
+    times = {question_of(doubt, *lines, kind=kind).subject: hour(true_at).isoformat()}
+    assert not doubt(*lines, kind=kind, list_times=times)
     assert not doubt(*lines, kind=kind)
-    assert shop.mugs == mugs
+    assert shop.mugs == 20 + sign * units
 
 
-def test_both_causes_share_one_doubt(shop, doubt):
-    shop.put_item("CUP")
-    send_overwrite(shop.at(10), "CUP", 5)
-    shop.count_mugs(17)
-    shop.at(12)
-    text = doubt(f"{DATED},returned_quantity", f"1,MUG,3,{hour(9)},1", "1,CUP,1,,")
-    assert "sale ('MUG' in line 2)" in text
-    assert "overwritten ('CUP' in line 3)" in text
-
-
-@pytest.mark.parametrize("counted", [9.5, 11])
-def test_line_that_a_count_cancels_out_causes_no_doubt(shop, doubt, counted):
-    for time, reason in sorted([(10, None), (counted, "count")]):
-        send_overwrite(shop.at(time), "MUG", 15, reason=reason)
+def test_overwrite_that_a_count_has_replaced_is_not_asked_about(shop, doubt):
+    send_overwrite(shop.at(10), "MUG", 12)
+    shop.at(11).count_mugs(15)
     shop.at(12)
     assert not doubt(DATED, f"1,MUG,3,{hour(9)}")
     assert shop.mugs == 15
 
 
 def test_undone_overwrite_causes_no_doubt(shop, doubt, tmp_path):
-    report = shop.at(10).import_file(write_lines(tmp_path, "sku,on_hand", "MUG,5"), kind="set")
+    path = write_lines(tmp_path, "sku,on_hand", "CUP,5")
+    report = shop.at(10).import_file(path, kind="set", create=True)
     shop.at(11).undo_import(report.import_id)
-    assert not doubt(DATED, f"1,MUG,3,{hour(9)}")
+    assert not doubt(DATED, f"1,CUP,3,{hour(9)}", kind="receive")
 
 
-def test_line_from_an_archived_time_gets_the_doubt(shop, doubt):
+def test_line_from_an_archived_time_asks_about_an_overwrite(shop, doubt):
     archive_up_to(shop.at(1_000), shop.seq)
     send_overwrite(shop, "MUG", 15)
-    assert doubt("sku,quantity", "MUG,3", kind="receive", occurred_at=hour(-100))
+    question = question_of(doubt, "sku,quantity", "MUG,3", kind="receive", occurred_at=hour(-100))
+    assert question.kind == "figures_time"
 
 
 def test_stock_list_behind_a_long_ledger_is_found_with_few_queries(shop, tmp_path, monkeypatch):
@@ -132,7 +142,6 @@ def test_stock_list_behind_a_long_ledger_is_found_with_few_queries(shop, tmp_pat
     queries = []
     monkeypatch.setattr(backend, "query", lambda asked: queries.append(asked) or query(asked))
     path = write_lines(tmp_path, "sku,quantity", *[f"{sku},1" for sku in skus])
-    report = shop.import_file(path, kind="receive", occurred_at=hour(9))
-    assert [each.kind for each in report.doubts] == ["already_in_stock"]
-    assert any("only a part" in note for note in report.notes)
+    question = question_of(shop.import_file, path, kind="receive", occurred_at=hour(9))
+    assert question.kind == "figures_time"
     assert len(queries) < 40

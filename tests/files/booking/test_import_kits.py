@@ -10,6 +10,8 @@ import pytest
 
 from distinv import InventoryStore
 
+pytestmark = pytest.mark.usefixtures("current_files")
+
 KITS = {"CASE": {"CAN": 24}, "A-SET": {"CAN": 2, "CUP": 1}}
 PARTS = "CAN", "CUP", "POT"
 ORDERS = "reference,sku,quantity,status"

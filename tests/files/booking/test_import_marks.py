@@ -15,6 +15,8 @@ from distinv import ImportReport, calls
 from distinv.files.booking.marks import DocumentMark, ImportMark, read_mark
 from distinv.files.orders.ledger import order_key
 
+pytestmark = pytest.mark.usefixtures("current_files")
+
 AMENDED = ["order changed", "order changed by phone", "order changed; import shop"]
 
 
@@ -122,7 +124,8 @@ def test_import_id_may_look_like_a_mark(shop: OrderImportStore) -> None:
 
 @pytest.mark.slow
 def test_marks_keep_their_released_format(shop: OrderImportStore) -> None:
-    options = {"import_id": "x", "changed_orders": "update"}
+    options = {"import_id": "x", "changed_orders": "update", "occurred_at": "now"}
+    options["times"] = {"date": "ignore"}
     for rows in ("1,A,2,,1.3.26,gift", "1,A,3,paid,1.3.26,", "1,A,1,,, 2,A,1,void,,"):
         shop.load(f"{STATUS},date,note", rows, **options)
     assert list(dict.fromkeys(entry.note for entry in shop.ledger() if entry.note)) == [
@@ -200,7 +203,15 @@ def test_undo_takes_a_batch_that_follows_skipped_rows(
     shop: OrderImportStore, valid_rows: int
 ) -> None:
     rows = ["A,1,pallet"] * valid_rows + ["UNKNOWN,1,pallet"] * 1000 + ["B,1,pallet"]
-    load(shop, "receive", "sku,quantity,note", *rows, import_id="shop", on_error="skip")
+    load(
+        shop,
+        "receive",
+        "sku,quantity,note",
+        *rows,
+        import_id="shop",
+        on_error="skip",
+        occurred_at="now",
+    )
     notes = shop.undo_import("shop").notes
     assert (shop.sold(), notes) == ([0, 0, 0], ())
 

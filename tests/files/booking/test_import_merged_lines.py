@@ -12,6 +12,8 @@ from support.files.text_imports import write_lines
 
 from distinv import InventoryStore
 
+pytestmark = pytest.mark.usefixtures("current_files")
+
 
 @pytest.fixture
 def store() -> Iterator[InventoryStore]:

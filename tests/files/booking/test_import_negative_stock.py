@@ -6,6 +6,8 @@ import pytest
 
 from distinv import InventoryStore
 
+pytestmark = pytest.mark.usefixtures("current_files")
+
 
 @pytest.fixture
 def store():

@@ -10,7 +10,9 @@ from support.files.text_imports import TextImporter
 from support.overwrites import send_overwrite
 from support.sweeps import sweep
 
-from distinv import InvalidRequest, Line, Rejected
+from distinv import AnswerNeeded, InvalidRequest, Line, Rejected
+
+pytestmark = pytest.mark.usefixtures("current_files")
 
 SKUS = ("MUG", "CUP", "JUG")
 LOCATIONS = ("main", "shed")
@@ -161,7 +163,11 @@ def test_preview_equals_the_booking(tmp_path, kind, seed):
                 options["changed_orders"] = "update"
                 options["unmatched_returns"] = story.random.choice([None, "receive", "skip"])
             before = levels_of(shop)
-            preview = importer.load(kind, *rows, dry_run=True, **options)
+            try:
+                preview = importer.load(kind, *rows, dry_run=True, **options)
+            except AnswerNeeded as error:  # A count has followed a row of the last minutes.
+                options |= error.questions[0].answers[0].options
+                preview = importer.load(kind, *rows, dry_run=True, **options)
             booked = importer.load(kind, *rows, **options)
             rejected = [error.line for error in booked.errors]
             assert [error.line for error in preview.errors] == rejected, (rows, booked.errors)

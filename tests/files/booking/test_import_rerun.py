@@ -13,6 +13,8 @@ from support.files.text_imports import TextImporter
 from distinv.errors import InvalidRequest
 from distinv.files.booking import batches
 
+pytestmark = pytest.mark.usefixtures("current_files")
+
 
 @pytest.fixture
 def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Any:

@@ -8,9 +8,10 @@ import pytest
 from support.sweeps import sweep
 
 from distinv import AnswerNeeded, InventoryStore, Layout
-from distinv.files.reviewing import review
 from distinv.files.suggesting.topics import subject_of
 from distinv.files.words import vocabulary, words_for
+
+pytestmark = pytest.mark.usefixtures("current_files")
 
 SKUS = ["CUP", "JUG", "PAN"]
 
@@ -164,26 +165,6 @@ def test_loose_units_of_a_json_object_without_packs_are_not_multiplied(run):
     text = "SKU,Size,Cases,Units / CUP,6,2,1 / JUG,6,,4"
     columns = {"Size": "pack_size", "Cases": "packs"}
     assert run("set", text, as_json=True, columns=columns)[1] == {"CUP": 13, "JUG": 4}
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize(
-    ("kind", "text"),
-    [
-        ("receive", "SKU,Qty,Delivery date / CUP,7,2020-03-04"),
-        ("orders", "Order,SKU,Qty,Order date / 1,CUP,7,2020-03-04 10:00"),
-    ],
-)
-def test_doubt_is_reported_until_it_is_answered(run, kind, text, caplog):
-    report, stock = run(kind, text)
-    (doubt,) = report.doubts
-    assert doubt.subject == table(text)[0][-1]
-    assert doubt.text in report.notes
-    assert run(kind, text, layout=report.layout)[0].doubts == (doubt,)
-    assert caplog.text.count(doubt.text) == 2
-    confirmed, confirmed_stock = run(kind, text, **doubt.answers[-1].options)
-    assert confirmed_stock == stock
-    assert run(kind, text, layout=confirmed.layout)[0].doubts == ()
 
 
 @pytest.mark.parametrize(
@@ -357,17 +338,6 @@ def test_unknown_status_on_every_line_is_asked_about(run):
     read, ignore = question_of(run, "receive", text).answers
     assert run("receive", text, **read.options, statuses={"Zorp": "skip"})[1] == {}
     assert run("receive", text, **ignore.options)[1] == {"CUP": 57}
-
-
-@pytest.mark.slow
-def test_unused_date_is_a_doubt_that_does_not_stop_an_import_without_guesses(run):
-    text = "Order,Order date,SKU,Qty / 1,03/04/2020,CUP,7"
-    layout = run("orders", text)[0].layout
-    report, stock = run("orders", text, layout=layout, guess=False)
-    assert (len(report.doubts), stock) == (1, {"CUP": 43})
-    assert review.confirmed(report).layout.times == {}  # A later count must still be noticed.
-    for answer in report.doubts[0].answers:
-        assert run("orders", text, **answer.options)[0].doubts == ()
 
 
 @pytest.mark.slow

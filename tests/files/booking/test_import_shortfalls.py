@@ -4,8 +4,10 @@ import pytest
 from support.dated_shop import DatedShop, hour
 from support.files.text_imports import TextImporter
 
-from distinv import AnswerNeeded, Line
+from distinv import Line
 from distinv.files.booking.batches import BATCH_ROWS
+
+pytestmark = pytest.mark.usefixtures("current_files")
 
 
 @pytest.fixture
@@ -127,18 +129,10 @@ def sheet(quantity, at):
 
 
 @pytest.mark.slow
-def test_sheet_from_before_a_short_sale_asks_for_its_time(shop, load):
+def test_sheet_from_before_a_short_sale_keeps_that_sale(shop, load):
     shop.at(15).purchase({"MUG": 2}, happened=True)
-    with pytest.raises(AnswerNeeded, match="Counted at"):
-        load(*sheet(6, at=14))
-    load(*sheet(6, at=14), times={"Counted at": "use"})
+    load(*sheet(6, at=14))
     assert net(shop) == 4
-
-
-def test_old_sheet_is_recognized_by_the_books_before_the_shortfall(shop, load):
-    shop.at(24 * 100).purchase({"MUG": 1}, happened=True)
-    with pytest.raises(AnswerNeeded, match="Counted at"):
-        load(*sheet(20, at=8))
 
 
 def test_sheet_that_agrees_with_a_later_count_of_a_short_level_does_not_ask(shop, load):

@@ -28,6 +28,8 @@ from distinv.config import Limits
 from distinv.errors import AnswerNeeded
 from distinv.files.booking import batches, undo
 
+pytestmark = pytest.mark.usefixtures("current_files")
+
 Load: TypeAlias = Callable[..., str]
 
 
@@ -111,6 +113,7 @@ DELIVERY = "sku,quantity A,5 B,5 C,5"
 def test_undo_keeps_later_sales_and_lets_the_file_apply_again(
     shop: InventoryStore, load: Load, now: Clock, kind: str, rows: str, import_id: str | None
 ) -> None:
+    load = partial(load, occurred_at="now")
     for _ in range(3):
         wrong = load(kind, rows, import_id=import_id)
         imported = stock(shop)
@@ -350,7 +353,6 @@ def test_level_that_was_set_or_counted_since_keeps_its_stock(
     applied = shop.apply_count(count).seq
     fix = send_overwrite(shop, "C", 10).seq
     assert [each.reason.partition(" by ")[2] for each in shop.undo_import(wrong).remaining] == [
-        f"import {later}",
         f"seq {fix}",
     ]
     assert stock(shop) == [15, 11, 10]

@@ -11,6 +11,8 @@ from support.sweeps import sweep
 
 from distinv import AnswerNeeded, PermissionDenied
 
+pytestmark = pytest.mark.usefixtures("current_files")
+
 RETURNS = "reference,sku,quantity,returned_quantity"
 PLAIN = "reference,sku,quantity"
 

@@ -171,7 +171,7 @@ def test_many_orders_are_compared_with_few_queries(shop: OrderImportStore) -> No
     queries = []
     intercept(shop, "query", lambda query, prepared: (queries.append(1), query(prepared))[1])
     assert counts(shop.load(PLAIN, f"{rows} new,A,1")) == (1, 200, 0)
-    assert len(queries) < 20
+    assert len(queries) < 35  # A sample of levels shows when the previous import was.
 
 
 @pytest.mark.slow

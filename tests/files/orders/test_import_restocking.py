@@ -9,7 +9,7 @@ from support.files.text_imports import write_lines
 from distinv import Layout
 from distinv.files.reviewing.review import confirmed
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("current_files")]
 
 RESTOCK = {"counted_cancellations": "restock"}
 PAID = "3,,paid,"

@@ -4,13 +4,15 @@ import pytest
 from support.dated_shop import DatedShop, hour
 from support.files.text_imports import write_lines
 
+from distinv import AnswerNeeded
+
 pytestmark = pytest.mark.slow
 
 
-def load(shop, folder, line, heading="occurred_at"):
+def load(shop, folder, line, heading="occurred_at", **options):
     path = write_lines(folder, f"reference,sku,quantity,returned_quantity,{heading}", line)
     times = None if heading == "occurred_at" else {heading: "use"}
-    report = shop.import_file(path, kind="orders", times=times)
+    report = shop.import_file(path, kind="orders", times=times, **options)
     assert report.errors == ()
     return report
 
@@ -22,8 +24,12 @@ def test_later_return_does_not_get_the_time_of_its_sale(tmp_path, heading, quant
         if is_booked:
             load(shop.at(9), tmp_path, f"1,MUG,3,0,{hour(8)}", heading)
         shop.at(10).count_mugs(17)
+        line = f"1,MUG,{quantity},2,{hour(8)}"
+        with pytest.raises(AnswerNeeded) as asked:
+            load(shop.at(12), tmp_path, line, heading)
+        after_count = asked.value.questions[0].answers[1]
         for applied in (1, 0):
-            report = load(shop.at(12), tmp_path, f"1,MUG,{quantity},2,{hour(8)}", heading)
+            report = load(shop, tmp_path, line, heading, **after_count.options)
             assert (report.applied, shop.mugs) == (applied, 19)
 
 

@@ -101,8 +101,7 @@ def test_unlisted_line_still_dates_its_order(shop):
     shop.set_on_hand("A", 100, reason="count", force=True)
     time = datetime_of(shop.now.now_us) - timedelta(days=3)
     file = f"{PLAIN},Date", f"1,BAG,1,{time:%Y-%m-%d_%H:%M} 1,A,2,"
-    assert "has been counted" in shop.load(*file, dry_run=True, **NO_BAGS).doubts[0].text
-    assert counts(shop.load(*file, times={"Date": "use"}, **NO_BAGS)) == (1, 0, 1)
+    assert counts(shop.load(*file, **NO_BAGS)) == (1, 0, 1)
     assert counts(shop.load(*file, times={"Date": "use"}, **NO_BAGS)) == (0, 1, 1)
     assert shop.sold() == [0, 0, 0]
 

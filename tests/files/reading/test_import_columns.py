@@ -15,6 +15,8 @@ from distinv import AnswerNeeded, InventoryStore, Question
 from distinv.files.suggesting.evidence import CHUNK_ROWS
 from distinv.files.suggesting.systems import systems
 
+pytestmark = pytest.mark.usefixtures("current_files")
+
 START = {"CUP": 50, "JUG": 50, "CUP@harbour": 50}
 
 

@@ -80,9 +80,3 @@ def test_only_a_column_added_to_a_download_is_asked_about(shop):
     with pytest.raises(AnswerNeeded) as caught:
         shop.run(f"{headings},Zeta\n{row},6")
     assert [question.subject for question in caught.value.questions] == ["Zeta"]
-
-
-@pytest.mark.parametrize(("reason", "doubts"), [("count", 0), ("feed", 1)])
-def test_occurred_at_is_doubted_only_if_it_is_unused(shop, reason, doubts):
-    report = shop.run(f"sku,on_hand,reason,occurred_at\nA,9,{reason},2024-01-05T10:00Z")
-    assert len(report.doubts) == doubts

@@ -14,6 +14,8 @@ import pytest
 from distinv import AnswerNeeded, InventoryStore, Layout
 from distinv.testing.fuzzing.inputs.workbooks import packed
 
+pytestmark = pytest.mark.usefixtures("current_files")
+
 
 @pytest.fixture
 def shop() -> Iterator[InventoryStore]:

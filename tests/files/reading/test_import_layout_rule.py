@@ -17,6 +17,8 @@ from support.sweeps import sweep
 from distinv import InvalidRequest, InventoryStore, Layout
 from distinv.files.parsing import workbook
 
+pytestmark = pytest.mark.usefixtures("current_files")
+
 SKUS = ["MUG", "CUP"]
 EXTRAS = {
     "adjust": [("Type", "IN", "OUT"), ("Flow", "IN", "OUT"), ("Direction", "Zugang", "Abgang")],

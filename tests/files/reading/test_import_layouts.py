@@ -15,6 +15,8 @@ from support.files.text_imports import TextImporter
 from distinv import AnswerNeeded, ImportReport, InvalidRequest, InventoryStore, Layout, SkipRule
 from distinv.files.suggesting.draft import draft
 
+pytestmark = pytest.mark.usefixtures("current_files")
+
 DELIVERY = Layout(kind="receive", columns={"Code": "sku", "Qty": "quantity", "Driver": "ignore"})
 
 

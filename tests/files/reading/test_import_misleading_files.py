@@ -11,6 +11,8 @@ from support.files.text_imports import TextImporter
 
 from distinv import AnswerNeeded, ImportReport, InventoryStore
 
+pytestmark = pytest.mark.usefixtures("current_files")
+
 
 def load(shop: TextImporter, kind: str, text: str, **options: Any) -> ImportReport:
     """Import a table whose rows are separated by ` / `."""

@@ -6,6 +6,8 @@ import pytest
 
 from distinv import AnswerNeeded, InventoryStore, Layout
 
+pytestmark = pytest.mark.usefixtures("current_files")
+
 BY_NAME = {"missing_skus": "name"}
 STOCK = "Handle,Title,Option1 Name,Option1 Value,Option2 Value,SKU,Location,On hand (current)\n"
 PRODUCTS = "Handle,Title,Option1 Value,Variant SKU,Variant Inventory Qty,Image Src\n"

@@ -9,6 +9,8 @@ import pytest
 
 from distinv import InventoryStore
 
+pytestmark = pytest.mark.usefixtures("current_files")
+
 EXPORTS = {
     "Square sales": (
         "orders",

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 from support.dated_shop import DatedShop
 from support.inventory.history_kit import History, count, overwrite, receive, reverse, sell
+from support.overwrites import send_overwrite
 
 from distinv import InsufficientStock, calls
 from distinv.inventory.ledger import overwrite_scan
@@ -221,7 +222,7 @@ def test_run_of_corrections_does_not_read_the_earlier_ones_again(history, monkey
 def test_imported_order_change_restocks_after_a_stock_list(shop, tmp_path, line, expected):
     header = "reference,sku,quantity,status\n"
     import_text(shop.at(9), tmp_path, "orders", f"{header}17,MUG,3,paid\n")
-    import_text(shop.at(10), tmp_path, "set", "sku,on_hand\nMUG,9\n")
+    send_overwrite(shop.at(10), "MUG", 9)
     import_text(
         shop.at(11), tmp_path, "orders", f"{header}17,MUG,{line}\n", changed_orders="update"
     )
@@ -230,7 +231,7 @@ def test_imported_order_change_restocks_after_a_stock_list(shop, tmp_path, line,
 
 def test_undo_of_a_stock_list_lets_an_absorbed_correction_take_effect(shop, tmp_path):
     mistake = shop.at(9).receive({"MUG": 5})
-    report = import_text(shop.at(10), tmp_path, "set", "sku,on_hand\nMUG,9\n")
+    report = import_text(shop.at(10), tmp_path, "set", "sku,on_hand\nMUG,9\n", occurred_at="now")
     shop.at(11).reverse(mistake)
     assert shop.mugs == 9
     shop.at(12).undo_import(report.import_id)

@@ -9,6 +9,7 @@ from typing import Any
 
 import openpyxl
 import pytest
+from support.files.exports import without_time
 from support.inventory.inventory_kit import CheckedStore, intercept
 
 from distinv.errors import InvalidRequest, StorageError
@@ -21,7 +22,7 @@ def test_export_writes_on_hand_levels_and_summary(shop: CheckedStore, tmp_path: 
     shop.reserve({"A": 1})
     path = tmp_path / "stock.csv"
     report = shop.export(path)
-    assert path.read_text() == (
+    assert without_time(path) == (
         '"sku","location","on_hand"\n"A","back",3\n"A","main",7\n"B","main",5\n'
     )
     digest = shop.digest()
@@ -98,7 +99,7 @@ def test_export_is_consistent_during_concurrent_writes(
             if entry.seq <= report.seq:
                 replayed[entry.sku] = entry.on_hand_after
         expected = [f'"{sku}","main",{many}' for sku, many in sorted(replayed.items()) if many]
-        assert path.read_text().splitlines()[1:] == expected
+        assert without_time(path).splitlines()[1:] == expected
 
 
 def test_failed_export_leaves_no_files(shop: CheckedStore, tmp_path: Path) -> None:
@@ -225,9 +226,7 @@ def test_export_uses_item_scale_as_of_the_exported_seq(tmp_path: Path) -> None:
 
         store.trades = rescale
         store.export(tmp_path / "stock.csv", for_excel=True)
-    assert (tmp_path / "stock.csv").read_text("utf-8").splitlines()[1:] == [
-        '"FLOUR","","main",25,"kg"'
-    ]
+    assert without_time(tmp_path / "stock.csv").splitlines()[1:] == ['"FLOUR","","main",25,"kg"']
 
 
 def test_export_keeps_the_old_file_if_its_summary_cannot_be_written(
@@ -252,7 +251,7 @@ def test_concurrent_exports_to_one_path_do_not_mix(
 
     monkeypatch.setattr(writing, "_cell", interrupted)
     shop.export(path)
-    assert path.read_text() == '"sku","location","on_hand"\n"A","main",10\n"B","main",5\n'
+    assert without_time(path) == '"sku","location","on_hand"\n"A","main",10\n"B","main",5\n'
 
 
 @pytest.mark.slow

@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 from msgspec.structs import replace
+from support.files.exports import without_time
 from support.inventory.archiving import archive_up_to
 from support.inventory.inventory_kit import DAY_US, CheckedStore, intercept
 
@@ -85,7 +86,7 @@ def test_export_fails_if_its_changes_leave_the_history(
         shop.export(old)
     assert old.read_text() == "old"
     shop.export(old)
-    assert old.read_text().splitlines()[1:] == ['"A","main",9', '"B","main",4']
+    assert without_time(old).splitlines()[1:] == ['"A","main",9', '"B","main",4']
 
 
 def archive_everything(shop: CheckedStore) -> None:

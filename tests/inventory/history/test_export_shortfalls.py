@@ -4,6 +4,7 @@ import csv
 
 import pytest
 from support.dated_shop import DatedShop, hour
+from support.files.exports import without_time
 from support.inventory.archiving import archive_up_to
 
 from distinv import InventoryStore
@@ -24,7 +25,7 @@ def rows(shop, tmp_path):
         """Return the figures of an export that are not 0."""
         path = tmp_path / "export.csv"
         shop.export(path, **options)
-        labels = "sku", "name", "location", "unit"
+        labels = "sku", "name", "location", "unit", "exported_at"
         return [
             {name: float(cell) for name, cell in row.items() if name not in labels and float(cell)}
             for row in csv.DictReader(path.read_text("utf-8-sig").splitlines())
@@ -40,11 +41,11 @@ def archive(shop, seq):
 def test_levels_have_the_column_only_while_one_is_short(shop, tmp_path):
     path = tmp_path / "levels.csv"
     short = shop.export(path)
-    assert path.read_text() == '"sku","location","on_hand","shortfall"\n"MUG","main",0,3\n'
+    assert without_time(path) == '"sku","location","on_hand","shortfall"\n"MUG","main",0,3\n'
     assert short.digest == shop.digest().value
     shop.receive({"MUG": 5})
     shop.export(path)
-    assert path.read_text() == '"sku","location","on_hand"\n"MUG","main",2\n'
+    assert without_time(path) == '"sku","location","on_hand"\n"MUG","main",2\n'
     assert shop.export(path, at=short.seq).digest == short.digest
 
 

@@ -35,7 +35,7 @@ def exported(history, **options) -> dict[Key, Counter[str]]:
     history.store.export(history.file, **options)
     figures = defaultdict(Counter)
     for row in csv.DictReader(history.file.read_text().splitlines()):
-        for column in row.keys() - {"sku", "name", "location", "unit"}:
+        for column in row.keys() - {"sku", "name", "location", "unit", "exported_at"}:
             sign = -1 if column == "sold" else 1
             figures[row["sku"], row["location"]][column] = sign * int(row[column])
     return figures

@@ -66,7 +66,9 @@ def test_text_cursors_are_compatible_with_earlier_releases():
 def test_to_json_converts_reports_changes_and_errors(store, tmp_path):
     assert returned(store.export(tmp_path / "stock.csv"))["rows"] == 4
     store.ship({"A": 1})
-    report = store.import_file(tmp_path / "stock.csv", kind="set")
+    report = store.import_file(
+        tmp_path / "stock.csv", kind="set", unedited_figures="restore", occurred_at="now"
+    )
     assert returned(report)["errors"] == []
     assert returned(store.undo_import(report.import_id))["remaining"] == []
     assert returned(next(store.watch(after=0)))["kind"] == "put_item"

@@ -48,11 +48,11 @@ async def test_unreadable_upload_returns_400_without_a_local_path(call):
 
 @pytest.mark.slow
 async def test_import_report_has_doubts_with_answers_as_parameters(call):
-    body = b"sku,on_hand,Zorp\nMUG,5,4\nCUP,3,3\n"
+    body = b"Code,Product,Cost,In stock\nPOT,Tea pot,2,7\n"
     (doubt,) = (await call("POST", "/imports/set?dry_run=true", body=body)).json["doubts"]
     confirming = doubt["answers"][-1]["usage"]
     report = (await call("POST", f"/imports/set?dry_run=true&{confirming}", body=body)).json
-    assert (confirming, report["doubts"]) == ("map=Zorp=", [])
+    assert (confirming, report["doubts"]) == ("map=Product=", [])
 
 
 @pytest.mark.slow

@@ -103,7 +103,7 @@ async def test_import_offers_and_saves_the_names_of_rows_without_a_sku(call):
     asked = await call("POST", "/imports/set?dry_run=true", body=body)
     usage = asked.json["questions"][0]["answers"][0]["usage"]
     assert "missing_skus=name" in usage
-    report = await call("POST", "/imports/set?missing_skus=name", body=body)
+    report = await call("POST", "/imports/set?missing_skus=name&occurred_at=now", body=body)
     assert report.json["new_items"] == ["Linen apron"]
     assert report.json["layout"]["missing_skus"] == "name"
 
@@ -114,7 +114,9 @@ async def test_exported_workbook_can_be_imported(call):
     book = await call("GET", "/exports/levels?format=xlsx")
     assert "spreadsheetml" in book.headers["content-type"]
     await call("POST", "/ship", {"lines": {"MUG": 2}})
-    preview = await call("POST", "/imports/set?dry_run=true", body=book.body)
+    asked = await call("POST", "/imports/set?dry_run=true", body=book.body)
+    restoring = asked.json["questions"][0]["answers"][1]["usage"]
+    preview = await call("POST", f"/imports/set?dry_run=true&{restoring}", body=book.body)
     assert preview.json["largest_changes"] == [
         {"sku": "MUG", "location": "main", "before": 3, "after": 5}
     ]

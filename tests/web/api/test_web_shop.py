@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 from starlette.applications import Starlette
 from starlette.routing import Mount
+from support.files.exports import without_time
 from support.web.asgi_caller import Caller
 
 pytestmark = [pytest.mark.anyio, pytest.mark.slow]
@@ -136,7 +137,7 @@ async def test_import_and_export_over_http(call: Caller) -> None:
     again = await call("POST", "/imports/receive", body=rows, idempotency_key="monday")
     assert (done.json["applied"], again.json["replayed"]) == (2, 2)
     exported = await call("GET", "/exports/levels")
-    assert exported.body.splitlines()[1:] == [b'"MUG","main",8', b'"PLATE","main",5']
+    assert without_time(exported.body).splitlines()[1:] == ['"MUG","main",8', '"PLATE","main",5']
     assert (await call("GET", "/exports/levels?format=jsonl")).body.count(b"\n") == 2
     assert (
         (await call("HEAD", "/exports/levels")).body == (await call("HEAD", "/watch")).body == b""

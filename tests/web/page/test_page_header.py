@@ -18,7 +18,7 @@ from distinv.files.booking import batches
 from distinv.testing import MemoryCluster, jumping_clock
 from distinv.wire.keyring import make_credential
 
-pytestmark = pytest.mark.anyio
+pytestmark = [pytest.mark.anyio, pytest.mark.usefixtures("current_files")]
 
 ITEM = "/ui/article?sku=MUG"
 WITHOUT_GOODS = {
@@ -234,7 +234,7 @@ async def test_file_with_another_time_is_still_recognized(client, tab):
     assert "was booked before" in await upload.submit(
         tab, file, kind="receive", arrived_at=tab.typed(4)
     )
-    await tab.form("book").submit(tab)
+    assert "book" not in tab.form("preview").actions
     assert await mugs(client) == [1, 50, 52]
 
 

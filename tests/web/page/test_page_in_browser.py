@@ -360,12 +360,17 @@ def test_foreign_file_with_lots_and_branches_is_confirmed_once_in_german(shop, p
         page.locator("[type=file]").set_input_files(file)
         page.locator("#upload button").click()
 
+    def answer_now():
+        page.get_by_label("Die Zahlen gelten jetzt").check()
+        page.locator("#update").click()
+
     upload("TEE;L1;Oulu;4;<b>uusi</b>\nTEE;L2;Oulu;5;\nTEE;L1;Turku;2;\nSUOLA;L3;Oulu;paljon;\n")
     expect(page.locator("#columns")).to_contain_text("<b>uusi</b>")
     roles = {"Tuote": "sku", "Erä": "lot", "Toimipiste": "location", "Jäljellä": "on_hand"}
     for heading, role in roles.items():
         page.get_by_label(heading, exact=True).select_option(role)
     page.locator("#update").click()
+    answer_now()
     expect(page.locator("#decision")).to_contain_text("Oulu9")
     expect(page.locator("#rejected")).to_contain_text("Die Menge 'paljon' ist keine Zahl")
     expect(page.locator("#reading")).to_contain_text("wurden addiert")
@@ -380,6 +385,7 @@ def test_foreign_file_with_lots_and_branches_is_confirmed_once_in_german(shop, p
     assert [shop.client.level("TEE", location=at).on_hand for at in ("Oulu", "Turku")] == [9, 2]
 
     upload("TEE;L2;Oulu;1;\nTEE;L4;Oulu;6;\n")
+    answer_now()
     expect(page.locator("#decision")).to_contain_text("Oulu7")
     expect(page.get_by_text("gespeicherte Layout")).to_be_visible()
     lot = page.get_by_label("Erä", exact=True)
@@ -399,13 +405,11 @@ def test_upload_shows_the_tick_of_its_kind_and_a_change_needs_a_new_preview(shop
     shop.client.put_item("TEE")
     page.goto("/ui/files?lang=de&location=main")
     happened = page.get_by_label("Diese Bewegungen sind bereits geschehen")
-    on_shelves = page.get_by_label("Das liegt jetzt in den Regalen")
     page.locator("[name=kind][value=set]").check()
-    expect(on_shelves).to_be_visible()
     expect(happened).to_be_hidden()
     screenshot("tick")
     page.locator("[name=kind][value=orders]").check()
-    expect(on_shelves).to_be_hidden()
+    expect(happened).to_be_visible()
     happened.uncheck()
     content = b"order,sku,quantity\nA,TEE,2\nB,MUG,1\n"
     file = {"name": "kasse.csv", "mimeType": "text/csv", "buffer": content}
@@ -422,7 +426,7 @@ def test_upload_shows_the_tick_of_its_kind_and_a_change_needs_a_new_preview(shop
     assert shop.client.level("TEE").shortfall == 2
 
 
-def test_other_answer_to_a_doubt_needs_a_new_preview(shop, page):
+def test_book_appears_only_once_the_questions_are_answered(shop, page):
     page.goto("/ui/files?lang=de&location=main")
     page.locator("[name=kind][value=set]").check()
     content = b"sku,on_hand,Zorp\nTEE,5,4\nSALZ,3,3\n"
@@ -430,15 +434,14 @@ def test_other_answer_to_a_doubt_needs_a_new_preview(shop, page):
     page.locator("[type=file]").set_input_files(file)
     page.locator("#upload button").click()
     answers = page.locator("#questions [type=radio]")
-    expect(answers.last).to_be_checked()
+    expect(answers.last).not_to_be_checked()
     if folder := os.environ.get("DISTINV_SCREENSHOTS"):
         page.screenshot(path=f"{folder}/doubt.png", full_page=True)
-    answers.first.check()
     book = page.get_by_role("button", name="Datei buchen")
-    book.click()
-    expect(page.locator("#changed")).to_be_visible()
-    page.locator("[name=reference]").press("Enter")
-    expect(page.locator("#changed")).to_be_hidden()
+    for answer in answers.first, page.get_by_label("Die Zahlen gelten jetzt"):
+        expect(book).to_be_hidden()
+        answer.check()
+        page.locator("#update").click()
     book.click()
     expect(page.locator("#booked")).to_be_visible()
     assert shop.client.level("TEE").on_hand == 4

@@ -1,4 +1,4 @@
-"""The quick start with common order exports, and the page's one question about their dates."""
+"""The quick start with common order exports, and the page's questions about their dates."""
 
 from __future__ import annotations
 
@@ -9,7 +9,6 @@ from datetime import UTC, datetime, timedelta
 from typing import NamedTuple
 
 import pytest
-from jinja2 import Environment
 from support.web.asgi_shop import running_page
 from support.web.tab import Tab
 
@@ -21,7 +20,7 @@ from distinv.web.page import upload_steps
 
 pytestmark = [pytest.mark.anyio, pytest.mark.slow]
 
-QUESTION = "When did these goods leave?"
+QUESTION = "Which dates apply?"
 BOOK = "Book the file"
 ISO = "%Y-%m-%d %H:%M:%S %z"
 ORDERS = 20
@@ -94,11 +93,13 @@ EXPORTS = {
         "Order,Date,SKU,Quantity",
         "{n},{sold},MUG,2\n{n},{sold},CUP,1",
         "%Y-%m-%d",
-        answer="start of their day",
+        answer="them before",
         newest_days_ago=0,
     ),
     "an unknown heading": Export(
-        "Order,Zorp,SKU,Quantity", "{n},{sold},MUG,2\n{n},{sold},CUP,1", answer="these times"
+        "Order,Zorp,SKU,Quantity",
+        "{n},{sold},MUG,2\n{n},{sold},CUP,1",
+        answer="dates under .{1,5}Zorp",
     ),
     "no order numbers": Export(
         "Date,SKU,Quantity", "{sold},MUG,2\n{sold},CUP,1", "%Y-%m-%d", answer="each line"
@@ -155,6 +156,7 @@ async def choose(tab, label):
 async def test_last_months_orders_leave_the_stock_as_listed(client, tab, name, caplog):
     export = EXPORTS[name]
     await preview(tab, "Code,Product,In stock\nMUG,Blue mug,5\nCUP,Egg cup,70\n", "set")
+    await choose(tab, "true now")
     await tab.press(BOOK)
     await preview(tab, month_of(export))
     if export.answer:
@@ -174,8 +176,9 @@ TRUE_ANSWERS = (
     "every line at",
     "each line",
     "Created at",
-    "start of their day",
-    "these times",
+    "dates under .{1,5}Zorp",
+    "true now",
+    "them after",
 )
 
 
@@ -252,17 +255,6 @@ async def test_three_weeks_of_overlapping_files_end_with_the_stock_on_the_shelf(
     assert await upload_orders(22) == shelf(22)
 
 
-async def test_answer_about_dates_outlasts_the_question_about_the_store(client, tab):
-    await count_mugs(client, days_ago=40)
-    await client.put_item("CUP")
-    await preview(tab, month_of(EXPORTS["Square"]))
-    await choose(tab, "of now")
-    await choose(tab, "every line at")
-    await tab.press(BOOK)
-    sales = [entry async for entry in client.iter_ledger(sku="MUG") if entry.kind == "ship"]
-    assert [entry.occurred_at for entry in sales] == [None] * ORDERS
-
-
 def order(number, quantity, *, ordered, shipped):
     """Return the line of an order for mugs. Its times are in days before now."""
     shipped_at = "" if shipped is None else ago(shipped).strftime(ISO)
@@ -281,12 +273,11 @@ async def count_mugs(client, days_ago=5):
     await client.set_on_hand("MUG", 30, reason="count", force=True, occurred_at=ago(days_ago))
 
 
-@pytest.mark.parametrize(("label", "units"), [("Order date", 8), ("Ship date", 14), ("of now", 15)])
-async def test_each_answer_shows_the_units_that_it_subtracts(client, tab, label, units):
+@pytest.mark.parametrize(("label", "units"), [("Order date", 8), ("Ship date", 14)])
+async def test_each_answer_subtracts_the_orders_that_follow_the_count(client, tab, label, units):
     await count_mugs(client)
     text = await preview(tab, HEADINGS + BEFORE_COUNT + AROUND_COUNT + NOT_SHIPPED + AFTER_COUNT)
     assert text.count(QUESTION) == 1
-    assert re.search(rf"{label}\D*(\d+)", text.partition(QUESTION)[2])[1] == str(units)
     await choose(tab, label)
     await tab.press(BOOK)
     assert await client.available("MUG") == 30 - units
@@ -300,27 +291,15 @@ async def test_released_form_cannot_book_while_the_question_is_open(client, tab,
     assert await client.available("MUG") == 30
 
 
-@pytest.mark.parametrize("saved", ["Order date", "Ship date", "of now"])
-async def test_saved_answer_holds_until_a_count_divides_a_new_order(client, tab, saved):
+@pytest.mark.parametrize(("saved", "units"), [("Order date", 8), ("Ship date", 14)])
+async def test_saved_answer_holds_for_the_next_file(client, tab, saved, units):
     await count_mugs(client)
     await preview(tab, HEADINGS + AROUND_COUNT)
     await choose(tab, saved)
     await tab.press(BOOK)
-    assert QUESTION not in await preview(tab, HEADINGS + AROUND_COUNT + AFTER_COUNT)
+    assert QUESTION not in await preview(tab, HEADINGS + AROUND_COUNT + NOT_SHIPPED + AFTER_COUNT)
     await tab.press(BOOK)
-    before = await client.available("MUG")
-    assert BOOK not in await preview(tab, HEADINGS + AROUND_COUNT + NOT_SHIPPED)
-    await choose(tab, "of now")
-    await tab.press(BOOK)
-    assert await client.available("MUG") == before - 4
-
-
-async def test_saved_now_does_not_subtract_counted_orders(client, tab):
-    await count_mugs(client)
-    await preview(tab, HEADINGS + AFTER_COUNT)
-    await choose(tab, "of now")
-    await tab.press(BOOK)
-    assert BOOK not in await preview(tab, HEADINGS + BEFORE_COUNT)
+    assert await client.available("MUG") == 30 - units
 
 
 async def test_another_answer_recognizes_the_orders_that_are_booked(client, tab):
@@ -357,14 +336,13 @@ async def test_outage_does_not_skip_the_question(client, tab, monkeypatch):
     assert await client.available("MUG") == 28
 
 
-async def test_column_of_unreadable_dates_asks_once(client, tab):
+async def test_orders_with_unreadable_dates_are_asked_about_as_undated(client, tab):
     await count_mugs(client)
-    file = "Order,Order date,SKU,Quantity\n{},46376,MUG,2\n"
-    assert "cannot be read as a date" in await preview(tab, file.format("A"))
-    assert BOOK not in tab.text
-    await choose(tab, "of now")
+    file = "Order,Order date,SKU,Quantity\nA,46376,MUG,2\n"
+    assert "When did these goods move?" in await preview(tab, file)
+    await choose(tab, "them after")
     await tab.press(BOOK)
-    assert QUESTION not in await preview(tab, file.format("B"))
+    assert await client.available("MUG") == 28
 
 
 @pytest.mark.parametrize("heading", ["Date sent", "Fulfilled at (UTC)", "Dispatched"])
@@ -374,22 +352,13 @@ async def test_empty_column_of_shipping_dates_opens_the_question(client, tab, he
     assert BOOK not in tab.text
 
 
-async def test_partly_shipped_order_opens_the_question(client, tab):
-    await count_mugs(client)
-    waiting = order("A", 4, ordered=8, shipped=None)
-    assert QUESTION in await preview(tab, HEADINGS + waiting + BEFORE_COUNT)
-    assert BOOK not in tab.text
-
-
 async def test_unreadable_date_does_not_fall_back_on_now_after_a_count(client, tab):
     await count_mugs(client)
     await preview(tab, HEADINGS + BEFORE_COUNT + AFTER_COUNT + "E,soon,,MUG,1\n")
-    assert QUESTION in tab.text
     assert BOOK not in tab.text
 
 
-@pytest.mark.parametrize("line", [BEFORE_COUNT, AROUND_COUNT], ids=["preselected", "open"])
-async def test_preview_imports_a_dated_file_once(client, tab, monkeypatch, line):
+async def test_preview_imports_a_dated_file_once(client, tab, monkeypatch):
     runs = []
     import_file = upload_steps.import_file
 
@@ -399,27 +368,5 @@ async def test_preview_imports_a_dated_file_once(client, tab, monkeypatch, line)
 
     monkeypatch.setattr(upload_steps, "import_file", counted_import)
     await count_mugs(client)
-    assert QUESTION in await preview(tab, HEADINGS + line)
+    assert QUESTION in await preview(tab, HEADINGS + AROUND_COUNT)
     assert len(runs) == 1
-
-
-async def test_preview_reads_the_times_of_few_answers_to_choose_a_title(client, tab, monkeypatch):
-    """Every answer lists every column, so reading all of them would block the event loop."""
-    await client.put_item("MUG")
-    await client.set_on_hand("MUG", 50, force=True, reason="count")
-    columns = 20
-    headings = ",".join(f"Date {number}" for number in range(columns))
-    day = ago(3).strftime("%Y-%m-%d")
-    await preview(tab, f"Order,SKU,Qty,{headings}\n1,MUG,1{f',{day}' * columns}\n")
-    assert QUESTION in tab.html
-    looked_up = []
-    getitem = Environment.getitem
-
-    def counting(environment, container, key):
-        looked_up.append(key)
-        return getitem(environment, container, key)
-
-    monkeypatch.setattr(Environment, "getitem", counting)
-    await tab.press("Update the preview")
-    assert QUESTION in tab.html
-    assert looked_up.count("times") < columns

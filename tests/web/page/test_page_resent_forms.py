@@ -143,6 +143,7 @@ async def test_resent_movement_stays_before_a_later_count(cluster, client, tab, 
 
 
 @pytest.mark.parametrize("booking", ["item count", "stocktake scan", "file count:1"])
+@pytest.mark.usefixtures("current_files")
 async def test_resent_count_stays_before_a_later_sale(cluster, client, tab, start, booking):
     stocktake = await client.open_count()
     form = await fail_in_outage(cluster, client, tab, booking)
@@ -172,11 +173,11 @@ async def test_scan_keeps_its_time_if_the_outage_ends_before_the_response(client
     assert await mugs(client) == 2
 
 
-async def test_resent_file_waits_until_the_servers_respect_a_later_count(cluster, client, tab):
+async def test_resent_file_asks_about_a_count_of_the_last_minutes(cluster, client, tab):
     form = await fail_in_outage(cluster, client, tab, "file receive")
     await count(client, 13)
-    assert "Book again in" in await form.submit(tab)
-    await anyio.sleep(330)
+    assert "When did these goods move?" in await form.submit(tab)
+    await tab.form("answer").submit(tab, **tab.choice("them before"))
     assert "Booked:" in await tab.form("book").submit(tab)
     assert await mugs(client) == 13
 
@@ -194,11 +195,12 @@ async def test_file_with_an_unknown_outcome_is_booked_once(client, tab, monkeypa
 async def test_resent_orders_need_a_time_after_a_count(cluster, client, tab):
     form = await fail_in_outage(cluster, client, tab, "file orders")
     await count(client, 7)
-    assert "enter its time" in await form.submit(tab)
+    assert "When did these goods move?" in await form.submit(tab)
     assert await mugs(client) == 7
 
 
 @pytest.mark.parametrize(("kind", "shelf"), [("receive", 13), ("adjust", 13), ("orders", 7)])
+@pytest.mark.usefixtures("current_files")
 async def test_counts_of_other_goods_do_not_hold_up_a_file(cluster, client, tab, kind, shelf):
     await count(client, 10)
     form = await fail_in_outage(cluster, client, tab, f"file {kind}")
@@ -211,7 +213,7 @@ async def test_counts_of_other_goods_do_not_hold_up_a_file(cluster, client, tab,
 async def test_line_of_an_open_stocktake_holds_up_resent_orders(cluster, client, tab):
     form = await fail_in_outage(cluster, client, tab, "file orders")
     await client.record_count(await client.open_count(), {"MUG": 7})
-    assert "enter its time" in await form.submit(tab)
+    assert "When did these goods move?" in await form.submit(tab)
     assert await mugs(client) == 10
 
 
@@ -224,9 +226,9 @@ async def test_orders_that_were_booked_before_a_count_need_no_time(client, tab, 
     assert await mugs(client) == 7
 
 
-@pytest.mark.parametrize(("second_order", "status"), [("A", 200), ("B", 400)])
+@pytest.mark.parametrize(("second_order", "asks"), [("A", False), ("B", True)])
 async def test_only_an_undated_order_in_a_dated_file_needs_a_time(
-    client, tab, start, monkeypatch, second_order, status
+    client, tab, start, monkeypatch, second_order, asks
 ):
     text = f"order,sku,quantity,occurred_at\nA,MUG,1,{start.isoformat()}\n{second_order},MUG,2,\n"
     await anyio.sleep(330)
@@ -234,7 +236,7 @@ async def test_only_an_undated_order_in_a_dated_file_needs_a_time(
     await interrupt_upload(tab, monkeypatch, is_booked=False)
     await count(client, 7)
     await tab.form("book").submit(tab)
-    assert tab.status == status
+    assert ("When did these goods move?" in tab.text) == asks
     assert await mugs(client) == 7
 
 

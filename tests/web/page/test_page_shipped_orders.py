@@ -17,7 +17,7 @@ SHOPIFY = (
     "Name,Financial Status,Fulfillment Status,Fulfilled at,Created at,Lineitem quantity,"
     "Lineitem sku,Lineitem fulfillment status,Cancelled at\n"
 )
-ADVICE = "Choose the shipping date if that count or list included the goods of unshipped orders"
+ADVICE = "Choose the shipping date if the count included the goods of unshipped orders"
 
 
 @pytest.fixture
@@ -62,19 +62,9 @@ async def test_page_warns_of_each_shipped_order_that_is_cancelled(client, tab):
         assert await client.available("MUG") == 24 + 3 * number
 
 
-async def test_departure_question_says_how_to_choose_among_columns(tab):
+async def test_question_says_how_to_choose_among_columns(tab):
     row = f"#1,paid,fulfilled,{ago(4)},{ago(6)},3,MUG,fulfilled,"
     assert ADVICE in await preview(tab, SHOPIFY + row)
     text = await preview(tab, f"Order,Zorp,SKU,Quantity\n1,{ago(6)},MUG,3")
-    assert "the file does not settle it" in text
+    assert "Which dates apply?" in text
     assert ADVICE not in text
-
-
-@pytest.mark.parametrize("ordered_days", [6, 4])
-async def test_departure_question_names_shopifys_shipping_date(tab, ordered_days):
-    advice = ". If your stock list was Shopify’s inventory export with all states"
-    dates = f"{ago(3)},{ago(ordered_days)}"
-    assert advice in await preview(tab, f"{SHOPIFY}#1,paid,fulfilled,{dates},3,MUG,fulfilled,")
-    text = await preview(tab, f"Order,Fulfilled at,Created at,SKU,Quantity\n1,{dates},MUG,3")
-    assert "When did these goods leave?" in text
-    assert advice not in text

@@ -9,7 +9,7 @@ from support.web.web_shops import SHOPIFY, WOOCOMMERCE, rows_of, send
 
 from distinv.testing import MemoryCluster, jumping_clock
 
-pytestmark = pytest.mark.anyio
+pytestmark = [pytest.mark.anyio, pytest.mark.usefixtures("current_files")]
 
 ORDERS = "Name,Financial Status,Discount Code,Lineitem quantity,Lineitem name,Lineitem sku\n"
 PRODUCTS = "shirt,Shirt,Size,S", "shirt,Shirt,Size,M", "mug,Mug,Title,Default Title"
@@ -74,8 +74,9 @@ async def test_shop_starts_without_skus_and_adds_them_later(tab, client):
     await book(tab, export((7, 17, 24), skus=skus), "set")
     orders = old_orders.replace("#2,paid", "#2,voided") + "#3,paid,,5,Renamed mug,M-1\n"
     await book(tab, orders + "#4,paid,,1,Shirt - S,\n", "orders")
-    assert await stock(client) == {"Shirt - S": 6, "Shirt - M": 20, "Mug": 19}
-    renamed = export((6, 20, 30), skus=skus).replace("Mug", "Renamed mug")
+    # The list is a count, which is taken to include the goods of the voided order.
+    assert await stock(client) == {"Shirt - S": 6, "Shirt - M": 17, "Mug": 19}
+    renamed = export((6, 17, 30), skus=skus).replace("Mug", "Renamed mug")
     assert await sent(tab, renamed) == [("Default Title", "M-1", 19)]
 
 

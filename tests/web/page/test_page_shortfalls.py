@@ -16,7 +16,7 @@ from distinv.web import make_app
 from distinv.web.page.chart import curve_of
 from distinv.web.page.movements import moved_since
 
-pytestmark = pytest.mark.anyio
+pytestmark = [pytest.mark.anyio, pytest.mark.usefixtures("current_files")]
 
 MUG = "/ui/article?sku=MUG"
 COUNT = "/ui/stocktake?id=1"

@@ -8,7 +8,7 @@ from support.web.tab import Tab
 
 from distinv.testing import MemoryCluster, jumping_clock
 
-pytestmark = [pytest.mark.anyio, pytest.mark.slow]
+pytestmark = [pytest.mark.anyio, pytest.mark.slow, pytest.mark.usefixtures("current_files")]
 
 EAN = "4012345678901"
 HEADINGS = "SKU,Name,Size,Colour,Scan,Stock\n"

@@ -14,7 +14,12 @@ from distinv.model import Question
 from distinv.testing import MemoryCluster, jumping_clock
 from distinv.web.page import site, upload_steps
 
-pytestmark = [pytest.mark.anyio, pytest.mark.slow, pytest.mark.usefixtures("no_saved_layouts")]
+pytestmark = [
+    pytest.mark.anyio,
+    pytest.mark.slow,
+    pytest.mark.usefixtures("no_saved_layouts"),
+    pytest.mark.usefixtures("current_files"),
+]
 
 DELIVERY = "sku,quantity,Price\nMUG,5,4\nMUG,3,3\n"
 UNCLEAR = DELIVERY.replace("Price", "Zorp")
@@ -147,8 +152,6 @@ async def test_kind_stays_selected_when_it_is_no_longer_on_offer(client, tab):
 @pytest.mark.parametrize(
     ("content", "title"),
     [
-        ("sku,quantity,Date\nMUG,1,2020-01-13\n", "Does “Date” say when this happened?"),
-        ("sku,quantity,Date,Delivery date\nMUG,1,2020-01-13,2020-01-14\n", "When did this happen?"),
         ("sku,quantity,\nMUG,5,4\nMUG,3,3\n", "What does the column “column 3” mean?"),
     ],
 )

@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-from datetime import timedelta
-
 import pytest
-from support.overwrites import send_overwrite
 from support.web.asgi_shop import running_page
 from support.web.markup import text_of
 from support.web.tab import Tab
@@ -13,10 +10,9 @@ from support.web.tab import Tab
 from distinv.api.backend import backend_of
 from distinv.testing import MemoryCluster, jumping_clock
 
-pytestmark = [pytest.mark.anyio, pytest.mark.slow]
+pytestmark = [pytest.mark.anyio, pytest.mark.slow, pytest.mark.usefixtures("current_files")]
 
 QUESTION = "Are these rows already booked?"
-UNDATED = "Sales without a time are subtracted now"
 
 
 @pytest.fixture
@@ -76,29 +72,12 @@ async def test_sales_that_are_booked_after_the_preview_are_asked_about(tab, clie
     assert await mugs(client) == 38
 
 
-@pytest.mark.parametrize("reason", ["count", "correction"])
-async def test_undated_sales_after_a_list_get_a_notice(tab, client, reason):
-    await send_overwrite(client, "MUG", 40, reason=reason)
-    assert UNDATED not in await tab.upload("reference,sku,quantity\n1,CUP,2\n", "orders")
-    await tab.upload("reference,sku,quantity\n1,MUG,25\n", "orders")
-    assert UNDATED in above_buttons(tab)
-    assert "Happened at" in above_buttons(tab)
-    assert tab.html.count('name="arrived_at"') == 1
-
-
 async def test_time_of_undated_sales_keeps_the_counted_stock(tab, client):
     await client.set_on_hand("MUG", 40, reason="count", force=True)
-    assert UNDATED in await tab.upload("reference,sku,quantity\n1,MUG,25\n", "orders")
+    await tab.upload("reference,sku,quantity\n1,MUG,25\n", "orders")
     await tab.press("Update the preview", arrived_at="2020-03-13T12:00", utc_offset="+00:00")
-    assert UNDATED not in tab.text
     await tab.press("Book the file")
     assert await mugs(client) == 40
-
-
-async def test_undated_sales_after_an_old_count_get_no_notice(tab, client):
-    counted_at = (await client.ledger()).items[0].at - timedelta(hours=25)
-    await client.set_on_hand("JUG", 40, reason="count", force=True, occurred_at=counted_at)
-    assert UNDATED not in await tab.upload("reference,sku,quantity\n1,JUG,25\n", "orders")
 
 
 async def test_preview_names_the_items_that_a_list_lacks(tab, client):
@@ -110,13 +89,15 @@ async def test_preview_names_the_items_that_a_list_lacks(tab, client):
 
 
 async def test_doubt_with_a_single_answer_is_a_remark(tab, client):
-    await send_overwrite(client, "MUG", 40)
-    await tab.upload("sku,quantity,occurred_at\nMUG,5,2020-03-13 12:00Z\n", "receive")
-    assert "may already be in the stock" in above_buttons(tab)
-    assert tab.text.count("may already be in the stock") == 1
+    await client.set_on_hand("MUG", 40, force=True)
+    await tab.upload(
+        "order,sku,quantity,status,occurred_at\n1,MUG,5,paid,2020-03-13 12:00Z\n", "orders"
+    )
+    assert "not yet picked" in above_buttons(tab)
+    assert tab.text.count("not yet picked") == 1
     assert "Questions about this file" not in tab.text
     await tab.press("Book the file")
-    assert await mugs(client) == 45
+    assert await mugs(client) == 40
 
 
 async def test_delivery_that_was_booked_a_month_ago_is_asked_about(tab, client, monkeypatch):

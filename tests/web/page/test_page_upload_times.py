@@ -15,7 +15,6 @@ from distinv.testing import MemoryCluster, jumping_clock
 pytestmark = [pytest.mark.anyio, pytest.mark.slow]
 
 NOW = datetime.now().astimezone()
-QUESTION = "differ from the time that you entered"
 
 
 def ago(hours):
@@ -56,22 +55,17 @@ async def mugs(client):
 
 
 @pytest.mark.parametrize(("kind", "shelf"), [("orders", 27), ("receive", 33)])
-async def test_typed_time_asks_before_it_replaces_the_files_dates(client, tab, kind, shelf):
-    file = f"order,sku,quantity,Date\nA,MUG,2,{typed(100)}\nB,MUG,3,{typed(10)}\n"
-    assert QUESTION in await preview(tab, file, kind, typed(5))
-    await tab.form("answer").submit(tab, **tab.choice("at these times"))
+async def test_typed_time_does_not_replace_the_files_times(client, tab, kind, shelf):
+    file = f"order,sku,quantity,Scanned at\nA,MUG,2,{typed(100)}\nB,MUG,3,{typed(10)}\n"
+    await preview(tab, file, kind, typed(5))
     await tab.form("book").submit(tab)
     assert await mugs(client) == shelf
 
 
-async def test_choice_of_the_typed_time_holds_for_one_file(client, tab):
-    for quantity in 2, 3:
-        file = f"sku,quantity,Date\nMUG,{quantity},{ago(100).date()}\n"
-        assert QUESTION in await preview(tab, file, "receive", typed(5))
-        await tab.form("answer").submit(tab, **tab.choice("that you entered"))
-        await tab.confirm_further_goods()
-        await tab.form("book").submit(tab)
-    assert await mugs(client) == 35
+async def test_typed_time_says_when_a_delivery_with_an_earlier_date_arrived(client, tab):
+    await preview(tab, f"sku,quantity,Date\nMUG,2,{ago(100).date()}\n", "receive", typed(5))
+    await tab.form("book").submit(tab)
+    assert await mugs(client) == 32
 
 
 async def test_typed_time_on_the_files_day_needs_no_question(client, tab):
@@ -98,7 +92,8 @@ async def test_only_completing_an_upload_takes_its_earlier_time(
         patch.setattr(batches.BatchImport, "_begin", fail_second_batch)
         assert "interrupted" in await tab.form("book").submit(tab)
     with_other_time = await preview(tab, file, "receive", typed(5))
-    without_time = await preview(tab, file, "receive")
+    await preview(tab, file, "receive")
+    without_time = await tab.form("answer").submit(tab, **tab.choice("them after"))
     if is_further:
         await tab.press("These are further goods")
     assert "Booked:" in await tab.form("book").submit(tab)
@@ -111,6 +106,7 @@ async def test_stock_list_says_if_a_later_figure_supersedes_it(client, tab):
     await client.purchase({"MUG": 5}, occurred_at=ago(4))
     file = "sku,on_hand\nMUG,22\n"
     await preview(tab, file, "set")
+    await tab.form("answer").submit(tab, **tab.choice("true now"))
     await tab.form("book").submit(tab)
     undo_undated = tab.form("undo")
     await preview(tab, file, "set", typed(10))
@@ -123,28 +119,22 @@ async def test_stock_list_says_if_a_later_figure_supersedes_it(client, tab):
 
 
 @pytest.mark.parametrize("date", [typed(100), ago(100).date()], ids=["time", "day"])
-async def test_order_dates_are_preselected_with_a_warning_of_the_count(client, tab, date):
-    file = f"Order,Order date,SKU,Qty\nA,{date},MUG,2\n"
+async def test_order_dates_are_used_with_a_warning_of_the_count(client, tab, date):
+    file = f"Order,Order date,SKU,Qty,Status\nA,{date},MUG,2,paid\n"
     assert "not yet picked" in await preview(tab, file, "orders")
-    assert "The stock depends on this choice" in tab.text
     await tab.form("book").submit(tab)
     assert await mugs(client) == 30
-    assert "not yet picked" in await preview(tab, file.replace("A,", "B,"), "orders")
-    await tab.form("answer").submit(tab, **tab.choice("lines as of now"))
-    await tab.form("book").submit(tab)
-    assert await mugs(client) == 28
 
 
-@pytest.mark.parametrize("date", ["03/04/2020", ago(48).date()], ids=["month", "day of count"])
-async def test_ambiguous_order_dates_are_not_preselected(tab, date):
-    page = await preview(tab, f"Order,Order date,SKU,Qty\nA,{date},MUG,2\n", "orders")
-    assert "as of now" in page
-    assert "on its own day" not in page
+async def test_orders_of_the_day_of_a_count_are_asked_about(tab):
+    page = await preview(tab, f"Order,Order date,SKU,Qty\nA,{ago(48).date()},MUG,2\n", "orders")
+    assert "When did these goods move?" in page
+    assert "Book the file" not in page
 
 
 @pytest.mark.parametrize("is_declined", [False, True])
 async def test_names_are_offered(client, tab, is_declined):
-    await preview(tab, "Code,Product,Cost,Price,In stock\nPOT,Tea pot,2,5,7\n", "set")
+    await preview(tab, "Code,Product,Cost,Price,In stock\nPOT,Tea pot,2,5,7\n", "set", typed(1))
     label = "Ignore the column" if is_declined else "as the name"
     await tab.form("answer").submit(tab, **tab.choice(label))
     await tab.form("book").submit(tab)

@@ -16,7 +16,7 @@ from support.web.web_shops import Order, Shopify, WooCommerce, send
 
 from distinv.testing import MemoryCluster
 
-pytestmark = [pytest.mark.anyio, pytest.mark.slow]
+pytestmark = [pytest.mark.anyio, pytest.mark.slow, pytest.mark.usefixtures("current_files")]
 
 SKUS = "MUG", "VASE", "PLATE", "00417", "JUG"
 FRONT, BACK = "High Street", "back"

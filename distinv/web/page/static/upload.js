@@ -8,6 +8,12 @@ document.addEventListener("submit", (event) => {
 });
 addEventListener("pageshow", () => (byId("working").hidden = true));
 
+// The file's times are read in the same zone as typed times, and its age is offered as an answer.
+byId("upload")?.addEventListener("submit", ({ target: { elements } }) => {
+  elements.zone.value = Intl.DateTimeFormat().resolvedOptions().timeZone ?? "";
+  elements.saved_s.value = Math.floor((elements.file.files[0]?.lastModified ?? 0) / 1000);
+});
+
 // A hidden tick is still sent, so it applies if the visitor changes the kind in the preview.
 function showTicksOfKind() {
   const kind = document.querySelector("#upload [name=kind]:checked")?.value;

@@ -1,0 +1,77 @@
+"""The questions about time, at their places among the steps of an import."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from distinv.api.backend import Backend
+from distinv.files.booking.batches import BatchImport
+from distinv.files.booking.importing import MOVEMENT_KINDS, Import, RunOptions
+from distinv.files.orders.booking import OrderBooking
+from distinv.files.reading.table import Table
+from distinv.files.timing.back_dated import BookedSpans
+from distinv.files.timing.exported import skip_unedited_figures
+from distinv.files.timing.figures import check_figures
+from distinv.files.timing.moved import MovementCheck, begin_undated_sales
+from distinv.files.timing.overwrites import EarlierLists
+
+
+class TimeChecks:
+    """Call the methods in their order. The first two raise AnswerNeeded."""
+
+    def __init__(
+        self, backend: Backend, table: Table, job: Import, booking: OrderBooking | BatchImport
+    ) -> None:
+        self._backend = backend
+        self._table = table
+        self._job = job
+        self._booking = booking
+        self._lists = EarlierLists(backend, table)
+        self._booked = BookedSpans(backend, table)
+        self._may_book = not job.is_stopped
+        """If invalid lines stop the import, their errors come before any question."""
+
+    async def before_preview(self, path: Path) -> None:
+        """Ask about figures, and tell the preview what the answers change."""
+        backend = self._backend
+        table = self._table
+        job = self._job
+        booking = self._booking
+        if not self._may_book or table.kind == "items":
+            return
+        if isinstance(booking, OrderBooking):
+            await begin_undated_sales(backend, table, job.spooled_rows())
+        elif table.kind not in MOVEMENT_KINDS:
+            await self._ask_about_figures(booking, path)
+            return
+        await self._lists.load(job.spooled_rows())
+        job.preview.counts.assume(self._lists.counts)
+
+    async def _ask_about_figures(self, booking: BatchImport, path: Path) -> None:
+        await skip_unedited_figures(
+            self._backend, self._table, self._job.tally, booking.active_rows()
+        )
+        await booking.find_sent_batches()
+        await check_figures(self._backend, self._table, path, booking.pending_rows())
+        if self._table.has_dated_rows:
+            await self._booked.ask(booking.pending_rows())
+            self._job.preview.included = self._booked.included_units
+
+    async def after_preview(self, run: RunOptions) -> None:
+        """Ask about movements. Only the preview shows which orders are new."""
+        booking = self._booking
+        if self._may_book and run.kind in MOVEMENT_KINDS:
+            returns = []
+            if isinstance(booking, OrderBooking):
+                returns = booking.undated_returns()
+            else:
+                await booking.find_sent_batches()
+            check = MovementCheck(self._backend, self._table, booking.datable_movements, returns)
+            await check.run(self._lists, happened=run.happened)
+        if isinstance(booking, OrderBooking):
+            await booking.check_included(run)
+
+    async def before_sending(self) -> None:
+        """Book what the answers have said about earlier imports."""
+        await self._lists.record()
+        await self._booked.rebook()

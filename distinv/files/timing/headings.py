@@ -1,0 +1,81 @@
+"""Tell from its heading what a column of dates says about the goods."""
+
+from __future__ import annotations
+
+from enum import Enum
+
+from distinv.files.reading.columns import positions_of
+from distinv.files.reading.table import Table
+from distinv.files.timing.choices import Choice
+from distinv.files.timing.columns import TimeColumn, time_columns, title_column
+from distinv.files.words import words_for
+from distinv.layout import IGNORE
+
+_UNTIMED_ROLES = (IGNORE, "date")
+
+
+class DateMeaning(Enum):
+    EVENT = "the goods moved or were counted then"
+    EARLIEST = "the goods moved then or later, as after the date of an order"
+    UNKNOWN = "only a person can tell"
+    UNRELATED = "an expiry date, or that of the last edit"
+
+
+def meaning_of(column: TimeColumn) -> DateMeaning:
+    table = column.table
+    heading = column.heading
+    if words_for("time_unrelated").occurs_in(heading):
+        return DateMeaning.UNRELATED
+    if table.wanted.subject == "stock":
+        is_counted = words_for("time_of_count", "time_of_event").occurs_in(heading)
+        return DateMeaning.EVENT if is_counted else DateMeaning.UNKNOWN
+    if words_for("time_of_event").occurs_in(heading):
+        return DateMeaning.EVENT
+    if table.kind != "orders" and words_for("time_of_arrival").occurs_in(heading):
+        return DateMeaning.EVENT
+    is_plain = words_for("time_plain").matches(heading.partition("(")[0])  # As in `Date (local)`.
+    if not is_plain and not words_for("time_of_record", "time_of_movement").occurs_in(heading):
+        return DateMeaning.UNKNOWN
+    if table.kind != "orders":
+        return DateMeaning.EARLIEST
+    # The time of day in a report's title says when it was made, and not when its goods left.
+    return DateMeaning.UNKNOWN if ":" in column.title_time else DateMeaning.EVENT
+
+
+def is_departure(column: TimeColumn) -> bool:
+    """Return whether a column says when orders were shipped. Its empty cells mean "not yet"."""
+    return column.table.kind == "orders" and _names_departure(column.heading)
+
+
+def _names_departure(heading: str) -> bool:
+    return words_for("time_of_departure").matches(heading.partition("(")[0])
+
+
+def open_columns(table: Table) -> list[TimeColumn]:
+    """Return the columns that could date the lines, and about which nobody has decided."""
+    columns = {column.label: column for column in time_columns(table)}
+    shipped = [label for label in table.layout.columns if _names_departure(label)]
+    if table.kind == "orders" and not columns.keys() >= set(shipped):
+        # A second search keeps an empty column from taking the times of day of another.
+        for column in time_columns(table, shipped):
+            columns.setdefault(column.label, column)
+    found = [column for column in columns.values() if column.day_place is not None]
+    if title := title_column(table):
+        found.append(title)
+    taken = positions_of(_decided_labels(table), [column.label for column in found]).values()
+    return [
+        column
+        for position, column in enumerate(found)
+        if position not in taken and meaning_of(column) is not DateMeaning.UNRELATED
+    ]
+
+
+def _decided_labels(table: Table) -> list[str]:
+    """Return the columns that are ignored by choice, or have another role, such as a SKU."""
+    labels = [label for label, text in table.times.items() if Choice.of(text).use == IGNORE]
+    layout = table.used_layout(None)
+    for label, role in layout.columns.items():
+        is_ignored = role == IGNORE and layout.is_decision(f"columns.{label}")
+        if is_ignored or role not in _UNTIMED_ROLES:
+            labels.append(label)
+    return labels
