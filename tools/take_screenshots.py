@@ -98,7 +98,7 @@ def take_work_pictures(camera: Camera, shop: InventoryClient) -> None:
         expect(page.get_by_role("button", name="Book the valid lines")).to_be_visible()
 
     with camera.picture("web-shop", "/ui/web-shop", 820, 700) as page:
-        page.locator("[name=has_all_orders]").check()
+        page.locator("[name=has_all_orders][value=yes]").check()
         choose_file(page, "inventory.csv", SHOPIFY_EXPORT)
         expect(page.get_by_role("link", name="Download the file")).to_be_visible()
 

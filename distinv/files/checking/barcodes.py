@@ -18,6 +18,7 @@ from distinv.files.words import words_for
 from distinv.inventory.protocol.barcodes import codes_of
 from distinv.inventory.protocol.gtins import gtin_of, has_check_digit, spellings
 from distinv.inventory.protocol.outcomes import ItemRow
+from distinv.model import Item
 
 _SEPARATOR = re.compile(r"[,;|\r\n]")
 _GTIN = re.compile(r"[0-9]{8}|[0-9]{11,14}")
@@ -120,7 +121,7 @@ class CodeLookup:
         """All spellings of the codes. A catalog without barcodes never needs them."""
         return {spelling for code in self._codes for spelling in spellings(code)}
 
-    def note(self, items: Iterable[ItemRow]) -> None:
+    def note(self, items: Iterable[ItemRow | Item]) -> None:
         """Search a part of the catalog for the codes, and learn how the shop uses barcodes."""
         for item in items:
             self._has_barcodes |= bool(item.barcodes)

@@ -117,22 +117,27 @@ class _Lines(Iterator[str]):
 
 def csv_rows(path: Path, encoding: str, separator: str) -> Rows:
     """Return a row source that reopens the file each time, since an import makes several passes."""
-    # A product's description can exceed the default, and the module has no limit per reader.
-    csv.field_size_limit(max(csv.field_size_limit(), ROW_CHARS))
 
     def rows(heading: int, width: int) -> Iterator[CellRow]:
         with open_text(path, encoding, newline="") as file:
-            for row in _parse(file, separator, width):
+            for row in parse_csv(file, separator, width):
                 if row.line > heading:
                     yield row
 
     return rows
 
 
-def _parse(file: TextIO, separator: str, width: int) -> Iterator[CellRow]:
-    """Yield the rows that are not empty. `width` is the number of headings, or 0 if unknown."""
+def parse_csv(
+    file: TextIO, separator: str, width: int, *, keeps_spaces: bool = False
+) -> Iterator[CellRow]:
+    """Yield the rows that are not empty. `width` is the number of headings, or 0 if unknown.
+
+    The spaces after a separator are dropped, unless `keeps_spaces`.
+    """
+    # A product's description can exceed the default, and the module has no limit per reader.
+    csv.field_size_limit(max(csv.field_size_limit(), ROW_CHARS))
     lines = _Lines(file)
-    reader = csv.reader(lines, delimiter=separator, skipinitialspace=True, strict=True)
+    reader = csv.reader(lines, delimiter=separator, skipinitialspace=not keeps_spaces, strict=True)
     taken = lines.taken
     while True:
         taken.clear()

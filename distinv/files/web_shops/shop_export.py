@@ -10,22 +10,23 @@ import csv
 import io
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from itertools import islice
 from typing import NamedTuple
 
 from attrs import frozen
 
 from distinv._util.messages import Message
 from distinv.errors import InvalidRequest
-from distinv.files.parsing.cells import SEPARATORS
+from distinv.files.parsing.cells import SEPARATORS, parse_csv
 from distinv.files.reading.cell_formats import clean
 from distinv.files.suggesting.row_names import RowNames
 from distinv.files.suggesting.systems import System, systems
 from distinv.files.words import heading_of
 
 ROWS_MAX = 1_000_000
-_CELL_CHARS_MAX = 100_000
-"""A length that is just below the `csv` module's limit, which belongs to the whole process."""
-_QUOTED_CELL = re.compile(r'"(?:[^"]++|"")*+"')
+SHOPIFY_BYTES_MAX = 15_000_000
+"""The size of the largest file that Shopify imports."""
+_ESCAPED_SKU = re.compile(r"'[=+\-@]")
 _WHOLE_NUMBER = re.compile(r"-?[0-9]{1,15}")
 
 
@@ -64,23 +65,38 @@ class ShopExport:
 
     def __init__(self, content: bytes) -> None:
         self._text = _decode(content)
-        rows = _rows(self._text)
-        _, self._headings = next(rows, (0, []))
+        _, self._headings = next(_rows(self._text, width=0), (0, []))
         system = _system_of(self._headings)
         self.web_shop = system.web_shop
         self._untracked = system.untracked
         self._columns = _find_columns(system, self._headings)
         assert system.naming is not None
         self._names = RowNames(system.naming, self._headings)
-        self.listings = [self._listing(number, cells) for number, cells in rows]
+        self.listings = [self._listing(number, cells) for number, cells in self._product_rows()]
 
     def locations(self) -> list[str]:
         """Return the locations of the rows that can be sent. WooCommerce's only one is ""."""
         products = [each for each in self.listings if each.sku or each.name]
         return sorted({each.location for each in products if each.figures})
 
-    def file_with(self, on_hand: Mapping[int, int]) -> bytes:
-        """Return a file with only these rows, given by number, and their new figures."""
+    def files_with(self, on_hand: Mapping[int, int]) -> list[bytes]:
+        """Return files with only these rows, given by number, and their new figures.
+
+        There are several only if one would be too large for Shopify.
+        """
+        headings, *lines = map(_csv_line, self._rows_with(on_hand))
+        files: list[bytearray] = []
+        for line in lines:
+            if not files or self._is_too_large(len(files[-1]) + len(line)):
+                files.append(bytearray(headings))
+            files[-1] += line
+        return list(map(bytes, files))
+
+    def _is_too_large(self, size: int) -> bool:
+        return self.web_shop == "Shopify" and size > SHOPIFY_BYTES_MAX
+
+    def _rows_with(self, on_hand: Mapping[int, int]) -> Iterator[list[str]]:
+        """Yield the headings, and then the cells of each of these rows."""
         sku_column = self._columns["sku"]
         figure_column = self._columns["on_hand"]
         kept: Sequence[int] = range(len(self._headings))
@@ -88,15 +104,18 @@ class ShopExport:
             kept = sku_column, figure_column  # Other columns would revert prices, for example.
             if any(not listing.sku for listing in self.listings if listing.row in on_hand):
                 kept = self._columns["id"], *kept
-        text = io.StringIO()
-        writer = csv.writer(text)
-        writer.writerow([self._headings[column] for column in kept])
-        for number, cells in _rows(self._text):
-            if number in on_hand:
-                cells[figure_column] = str(on_hand[number])
-                writer.writerow([cells[column] for column in kept])
-        # A byte order mark would hide the first heading from WooCommerce's importer.
-        return text.getvalue().encode()
+        yield [self._headings[column] for column in kept]
+        for number, cells in self._product_rows():
+            if number not in on_hand:
+                continue
+            cells[figure_column] = str(on_hand[number])
+            if self.web_shop == "WooCommerce" and _ESCAPED_SKU.match(cells[sku_column]):
+                # Its export adds this apostrophe, but its importer strips it only since 11.4.
+                cells[sku_column] = cells[sku_column].removeprefix("'")
+            yield [cells[column] for column in kept]
+
+    def _product_rows(self) -> Iterator[tuple[int, list[str]]]:
+        return islice(_rows(self._text, width=len(self._headings)), 1, None)
 
     def _listing(self, number: int, cells: Sequence[str]) -> Listing:
         # WooCommerce leaves out the last cells of a row if only later products have those columns.
@@ -135,26 +154,31 @@ def _decode(content: bytes) -> str:
         raise not_text
     if max(SEPARATORS, key=first_line.count) != ",":
         raise _unsuitable(Message("the file's separator is not a comma"))
-    # Only a description is that long, and no description goes back to the web shop.
-    return _QUOTED_CELL.sub(lambda cell: cell[0] if len(cell[0]) < _CELL_CHARS_MAX else "", text)
+    return text
 
 
-def _rows(text: str) -> Iterator[tuple[int, list[str]]]:
+def _rows(text: str, width: int) -> Iterator[tuple[int, list[str]]]:
     """Yield the number and the cells of each row that is not empty."""
-    number = 0
-    try:
-        for number, cells in enumerate(csv.reader(io.StringIO(text, newline=""), strict=True), 1):
-            if number > ROWS_MAX:
-                raise InvalidRequest(
-                    Message(
-                        "the export has more than {limit:,} rows; export fewer products at a time",
-                        limit=ROWS_MAX,
-                    )
+    rows = parse_csv(io.StringIO(text, newline=""), ",", width, keeps_spaces=True)
+    for number, row in enumerate(rows, 1):
+        if number > ROWS_MAX:
+            raise InvalidRequest(
+                Message(
+                    "the export has more than {limit:,} rows; export fewer products at a time",
+                    limit=ROWS_MAX,
                 )
-            if any(map(str.strip, cells)):
-                yield number, cells
-    except csv.Error:
-        raise _unsuitable(Message("row {row} is not valid CSV", row=number + 1)) from None
+            )
+        if row.problem:
+            raise _unsuitable(Message("row {row} is not valid CSV", row=number))
+        if any(map(str.strip, row.cells)):
+            yield number, row.cells
+
+
+def _csv_line(cells: Sequence[str]) -> bytes:
+    text = io.StringIO()
+    csv.writer(text).writerow(cells)
+    # A byte order mark would hide the first heading from WooCommerce's importer.
+    return text.getvalue().encode()
 
 
 def _system_of(headings: Sequence[str]) -> System:

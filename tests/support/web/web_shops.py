@@ -29,15 +29,19 @@ def woo_row(sku, stock, *, kind="simple", description=""):
     return f"1,{kind},{sku},A {sku.lower()},{description},1,{stock},9\n"
 
 
-async def send(tab, export, *, ticked=False, **fields):
+async def send(tab, export, *, has_all_orders="yes", **fields):
     """Upload an export. Return the file that the preview offers, or "" if there is none."""
     await tab.open("/ui/web-shop")
     form = tab.form("web-shop")
-    fields = form.fields | fields | ({"has_all_orders": "yes"} if ticked else {})
+    fields = form.fields | fields | ({"has_all_orders": has_all_orders} if has_all_orders else {})
     content = export.encode() if isinstance(export, str) else export
     await tab.open(form.address, "POST", body=multipart(content, **fields), content_type=MULTIPART)
-    found = re.search(r'href="data:text/csv;base64,(.*?)"', tab.html)
-    return base64.b64decode(found[1]).decode() if found else ""
+    return "".join(offered_files(tab))
+
+
+def offered_files(tab):
+    found = re.findall(r'href="data:text/csv;base64,(.*?)"', tab.html)
+    return [base64.b64decode(encoded).decode() for encoded in found]
 
 
 def rows_of(file):

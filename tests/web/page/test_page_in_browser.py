@@ -447,7 +447,7 @@ def test_book_appears_only_once_the_questions_are_answered(shop, page):
     assert shop.client.level("TEE").on_hand == 4
 
 
-def test_large_file_for_the_web_shop_is_downloaded_and_the_tick_is_not_kept(shop, browser):
+def test_large_file_for_the_web_shop_is_downloaded_and_the_answer_is_not_kept(shop, browser):
     """The preview holds the file in a link, whose length a browser could limit."""
     rows = shopify_row("MUG", 9_000).replace("A mug", "x" * 90_000)
     rows = [rows.replace("High Street", f"branch {number}") for number in range(50)]
@@ -464,7 +464,7 @@ def test_large_file_for_the_web_shop_is_downloaded_and_the_tick_is_not_kept(shop
             "buffer": (SHOPIFY + "".join(rows)).encode(),
         }
         page.locator("[name=file]").set_input_files(export)
-        page.locator("[name=has_all_orders]").check()
+        page.locator("[name=has_all_orders][value=yes]").check()
         page.get_by_role("button", name="Show the preview").click()
         with page.expect_download() as download:
             page.get_by_role("link", name="Download the file").click()
@@ -474,7 +474,7 @@ def test_large_file_for_the_web_shop_is_downloaded_and_the_tick_is_not_kept(shop
         assert page.evaluate("document.documentElement.scrollWidth") <= 390
         assert Axe().run(page).violations_count == 0
         page.go_back()
-        expect(page.locator("[name=has_all_orders]")).not_to_be_checked()
+        expect(page.locator("[name=has_all_orders][value=yes]")).not_to_be_checked()
     finally:
         page.close()
         for number in range(50):

@@ -53,7 +53,7 @@ async def stock(client):
 
 
 async def sent(tab, text):
-    rows = rows_of(await send(tab, text, ticked=True))
+    rows = rows_of(await send(tab, text))
     return [(row["Option1 Value"], row["SKU"], int(row["On hand (new)"])) for row in rows]
 
 

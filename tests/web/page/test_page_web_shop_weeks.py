@@ -120,19 +120,18 @@ class Shop:
         }
 
     async def send_without_the_orders(self):
-        before = self.offers()
-        self.web.import_stock(await send(self.tab, self.web.export_stock(), stock_of="all"))
-        assert all(self.offers()[sku] <= before[sku] for sku in SKUS)
-        self.seen["withheld rises"] += "The box was not ticked" in self.tab.text
+        export = self.web.export_stock()
+        assert await send(self.tab, export, has_all_orders="no", stock_of="all") == ""
+        self.seen["withheld files"] += "Book the orders first" in self.tab.text
 
     async def follow_the_guide(self, *, counts):
         export = self.web.export_stock()
         await self.upload(self.web.export_orders(), "orders")
         if counts:
             await self.count()
-        self.web.import_stock(await send(self.tab, export, ticked=True, stock_of="all"))
+        self.web.import_stock(await send(self.tab, export, stock_of="all"))
         assert self.offers() == self.right_offers()
-        assert await send(self.tab, self.web.export_stock(), ticked=True, stock_of="all") == ""
+        assert await send(self.tab, self.web.export_stock(), stock_of="all") == ""
         levels = [await self.client.level(sku, FRONT) for sku in SKUS]
         self.seen["shortfalls"] += any(level.shortfall for level in levels)
 
@@ -152,4 +151,4 @@ async def test_web_shop_offers_the_sellable_stock_after_each_file(no_saved_layou
             if day % 3 == 1:
                 await shop.send_without_the_orders()
             await shop.follow_the_guide(counts=day == 10)
-    assert all(shop.seen[event] for event in ("cancellations", "shortfalls", "withheld rises"))
+    assert all(shop.seen[event] for event in ("cancellations", "shortfalls", "withheld files"))

@@ -24,9 +24,9 @@ function showTicksOfKind() {
 byId("upload")?.addEventListener("change", showTicksOfKind);
 addEventListener("pageshow", showTicksOfKind);
 
-// A tick that vouches for one file must not return with the Back button.
+// An answer that vouches for one file must not return with the Back button.
 addEventListener("pageshow", () => {
-  for (const tick of document.querySelectorAll("[data-never-kept]")) tick.checked = false;
+  for (const answer of document.querySelectorAll("[data-never-kept]")) answer.checked = false;
 });
 
 // After a change, the next step is a new preview. The server enforces that, so this is only a hint.
