@@ -27,7 +27,7 @@ from distinv.files.questions import answer, asking
 from distinv.files.reading.import_rows import ImportRow
 from distinv.files.reading.table import Table
 from distinv.files.timing.moved import own_time_us
-from distinv.files.words import words_for
+from distinv.files.words import scope_of, words_for
 from distinv.inventory.protocol.kits import Kits
 from distinv.inventory.protocol.level_key import LevelKey
 from distinv.model import LedgerEntry, Question, Receipt, datetime_of
@@ -214,12 +214,18 @@ class Deliveries:
             now_us=self._now_us,
             is_sales=False,
             numbers=_numbers_of(table),
+            has_order_dates=_has_order_dates(table),
             retried=[each.import_id for each in attempts if each.is_recent(self._now_us)],
             part_of=self._part_of,
         )
         plan = Plan(table.options.source_name)
         plan.compare(self._documents, shelf, rules, is_whole=is_whole)
         return plan
+
+
+def _has_order_dates(table: Table) -> bool:
+    heading = table.reading.column.heading if table.reading else table.heading_for("date")
+    return scope_of(heading) == "order" or words_for("fixed_purchase_number").occurs_in(heading)
 
 
 def _numbers_of(table: Table) -> Numbers:

@@ -40,6 +40,8 @@ class Rules:
     now_us: int
     is_sales: bool
     numbers: Numbers = "unclear"
+    has_order_dates: bool = False
+    """Whether the days are those of purchase orders, which the parts of an order share."""
     retried: Collection[str] = ()
     """The ids of the imports that have just booked the very same file."""
     part_of: str = ""
@@ -126,7 +128,7 @@ class Rules:
 
     def _is_identified(self, new: Document) -> bool:
         """Return whether an equal document with the same key must be the same one."""
-        if new.day:
+        if new.day and not self.has_order_dates:
             return True
         if self.is_sales:
             return len(new.totals) >= TELLING_ROWS

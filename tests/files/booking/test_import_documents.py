@@ -186,3 +186,12 @@ def test_interrupted_import_resumes_silently_after_a_week(shop, monkeypatch, is_
 def test_invalid_answer_is_rejected(shop, options):
     with pytest.raises(InvalidRequest, match="must"):
         shop.deliver(PLAIN, "A,1", **options)
+
+
+@pytest.mark.parametrize(("headings", "start"), [("Order date", ""), ("PO,Order date", "PO-7,")])
+def test_equal_parts_of_an_order_are_not_told_apart_by_its_date(shop, headings, start):
+    row = f"{start}{datetime_of(shop.now.now_us - 2 * DAY_US):%F},A,6"
+    shop.deliver(f"{headings},{PLAIN}", row)
+    shop.now.now_us += 3 * DAY_US
+    shop.answer(f"{headings},{PLAIN}", row, "book them")
+    assert shop.received() == [12, 0, 0]
