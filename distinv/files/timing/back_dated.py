@@ -23,7 +23,7 @@ from distinv.files.questions import answer, asking
 from distinv.files.reading.import_rows import ImportRow
 from distinv.files.reading.table import Table
 from distinv.files.reporting import can_report
-from distinv.files.timing.moved import listed
+from distinv.files.timing.moved import RECOUNTED_SKUS_SHOWN, listed
 from distinv.files.timing.spans import BELIEVED_US, PARTLY, answered_span, written_answer
 from distinv.inventory.protocol.commands import Adjust, LineRow, Metadata
 from distinv.inventory.protocol.level_key import LevelKey
@@ -110,10 +110,12 @@ class BookedSpans:
         shown = self._table.spans.shown
         times_us = [self._counted_us[row.level] for row in rows]
         text = Message(
-            "the goods that were imported at {booked} ({skus}) may have moved before or after "
-            "this count of {time}. If they moved partly before it, count these items again",
+            "the goods that were imported at {booked} ({skus}) are booked as of {moved}, but may "
+            "have moved before this count of {time}. If they moved partly before it, count these "
+            "items again",
+            moved=shown(rows[0].moved_us),
             booked=shown(rows[0].booked_us),
-            skus=listed(sorted({row.entry.sku for row in rows})),
+            skus=listed(sorted({row.entry.sku for row in rows}), RECOUNTED_SKUS_SHOWN),
             time=shown(min(times_us)),
         )
         before = written_answer(before_us=min(times_us))

@@ -51,7 +51,7 @@ _SAMPLED_LEVELS = 10
 _SEARCHED_ENTRIES = 100
 """A search that misses the previous import only makes the span longer."""
 _SKUS_SHOWN = 5
-_RECOUNTED_SKUS_SHOWN = 100
+RECOUNTED_SKUS_SHOWN = 100
 _HOUR = timedelta(hours=1)
 
 Movements: TypeAlias = Callable[[], Iterable[Sequence[ImportRow]]]
@@ -231,12 +231,12 @@ class MovementCheck:
                     "nothing was booked, because a count divides the lines of {skus}. Split the "
                     "file at the time of the count, or count these items again and then answer "
                     "that the goods moved before the count",
-                    skus=listed(skus, _RECOUNTED_SKUS_SHOWN),
+                    skus=listed(skus, RECOUNTED_SKUS_SHOWN),
                 )
             )
         times_us = sorted(set(counted_us.values()))
         text = Message(
-            "the goods in {lines} may have moved before or after the count of {skus} at {time}",
+            "the new goods in {lines} may have moved before or after the count of {skus} at {time}",
             lines=_lines_of(span),
             skus=listed(skus),
             time=self._spans.shown(times_us[0]),

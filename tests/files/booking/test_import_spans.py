@@ -178,6 +178,17 @@ def test_preview_of_a_back_dated_count_shows_the_effect_of_the_answer(shop):
     assert shop.mugs == 25
 
 
+def test_back_dated_count_names_the_day_in_doubt_and_all_items_to_count_again(shop):
+    skus = [f"CUP-{number}" for number in range(7)]
+    shop.execute([calls.put_item(sku) for sku in skus])
+    rows = [f"2026-03-0{day},{sku},1\n" for day in (2, 3) for sku in skus]
+    shop.at(50).load("receive", "Delivered on,sku,quantity\n" + "".join(rows))
+    sheet = "sku,on_hand\n" + "".join(f"{sku},1\n" for sku in skus)
+    text = shop.question("set", sheet, occurred_at=hour(12)).text
+    assert "booked as of 2026-03-02 23:59" in text
+    assert all(sku in text for sku in skus)
+
+
 def test_back_dated_stocktake_asks_too(shop):
     shop.at(15).load("receive", DELIVERY)
     count = shop.at(20).open_count()
