@@ -106,8 +106,10 @@ class Rules:
                     return Decision("extend", [old])
                 return [old]  # A later file may have completed the document already.
         near = [old for old in booked if self._resembles(new, old)]
+        unnamed = [old for old in near if self._predates_name(old)]
+        near = [old for old in near if old not in unnamed]
         if not near:
-            return BOOK
+            return self._compare_with_unnamed(new, unnamed)
         if not self._is_identified(new):
             return near
         same = [old for old in near if (old.number, old.day) == (new.number, new.day)]
@@ -125,6 +127,26 @@ class Rules:
         if is_numbered_note and same == near and totals.items() <= new.totals.items():
             return Decision("replace", same)
         return near
+
+    def _predates_name(self, old: BookedDocument) -> bool:
+        """Return whether sales were booked without a source, although this file has one."""
+        reference = old.latest.entry.reference or ""
+        return self.is_sales and bool(self.options.source) and reference.startswith("file ")
+
+    def _compare_with_unnamed(
+        self, new: Document, unnamed: Sequence[BookedDocument]
+    ) -> Decision | list[BookedDocument]:
+        """A till is named once it is mistaken for another, so its earlier reports have no name."""
+        is_telling = new.is_timed or len(new.totals) >= TELLING_ROWS
+        included = []
+        for old in unnamed:
+            totals = self.totals_of([old], new)
+            is_equal = totals == new.totals or old.had_version(new.version)
+            if is_equal and is_telling:
+                return Decision("skip", [old])
+            if is_equal or contains(new.totals, totals):
+                included.append(old)
+        return included or BOOK
 
     def _is_identified(self, new: Document) -> bool:
         """Return whether an equal document with the same key must be the same one."""
@@ -156,7 +178,7 @@ class Rules:
 
     def _saved_decision(self, new: Document, near: Sequence[BookedDocument]) -> Decision | None:
         """Apply the options about all reports of a till, as long as the file fits them."""
-        if not self.is_sales or self.part_of:
+        if not self.is_sales or self.part_of or any(map(self._predates_name, near)):
             return None
         booked = [self.totals_of([old], new) for old in near]
         skips_repeats = self.options.changed_orders == "skip-repeats"
@@ -215,5 +237,8 @@ class Rules:
         answers.append(choosing(label, "book", sales_reports="separate"))
         if not self.options.source_name:
             label = Message("keep them apart, because they are from a second till")
-            answers.append(answer(label, source="till 2"))
+            if len(near) == 1:
+                answers.append(choosing(label, "book", source="till 2"))
+            else:  # One of the imports may be that till's own.
+                answers.append(answer(label, source="till 2"))
         return answers

@@ -65,6 +65,10 @@ class Sales:
         self._table = table
         self._kits = kits
         self._prefix = table.options.order_prefix
+        self._prefixes = {self._prefix}
+        """A till may have been booked without a name before it got its `source`."""
+        if not table.options.reference_prefix:
+            self._prefixes.add("")
         self._now_us = backend.clock_us()
         self._documents = split(self._with_keys(rows))
         self._part_of = import_completed_by(table)
@@ -118,11 +122,11 @@ class Sales:
         if any(earliest_us([new]) is None for new in self._documents):
             levels = {level: 0 for level, _ in sold.most_common(_SAMPLED_LEVELS)}
             self._keep(await rows_at(backend, levels, _SAMPLED_ENTRIES))
+        self._forget_other_tills()
         files = await backend.run_blocking(lambda: list(filter(self._may_matter, self._files)))
         origins = {row.mark.document.origin for file in files for row in self._rows_of(file)}
-        files += [
-            f"{self._prefix}file {each}" for each in sorted({*origins, self._part_of}) if each
-        ]
+        for origin in sorted({*origins, self._part_of} - {""}):
+            files += [f"{prefix}file {origin}" for prefix in sorted(self._prefixes)]
         for file in dict.fromkeys(files):
             await self._complete(file)
         return await backend.run_blocking(partial(self._compare, files, file_id, is_whole))
@@ -130,11 +134,24 @@ class Sales:
     def _keep(self, rows: Iterable[BookedRow]) -> None:
         for row in rows:
             match = _LINE_REFERENCE.fullmatch(row.entry.reference or "")
-            if match and self._prefix in (match["prefix"], _PAGE_PREFIX.sub("", match["prefix"])):
+            if match and self._prefixes & {match["prefix"], _PAGE_PREFIX.sub("", match["prefix"])}:
                 lines = self._files.setdefault(file_of(match[0]), {})
                 known = lines.setdefault(int(match["line"]), [])
                 if not any(row.entry == other.entry for other in known):
                     known.append(row)
+
+    def _forget_other_tills(self) -> None:
+        """Drop the files without a source that were booked after this till had got its own."""
+        booked_us = {
+            file: min(row.booked_us for rows in lines.values() for row in rows)
+            for file, lines in self._files.items()
+            if lines
+        }
+        named = {file for file in booked_us if self._prefix in file}
+        named_us = min((booked_us[file] for file in named), default=self._now_us)
+        for file in booked_us.keys() - named:
+            if booked_us[file] > named_us:
+                del self._files[file]
 
     def _rows_of(self, file: str) -> list[BookedRow]:
         lines = self._files.get(file, {})

@@ -95,7 +95,8 @@ def test_other_sales_are_no_repeats(shop):
     shop.load(f"Order,{DATED}", "17," + sheet(shop, 6), **BY_DAY)
     shop.load(DATED, sheet(shop, 8, 6), **BY_DAY)
     shop.load(DATED, sheet(shop, 9, 5), reference_prefix="till 2/", **BY_DAY)
-    shop.load(DATED, sheet(shop, 9, 5), source="till 3", **BY_DAY)
+    # The first file may be this till's own, from before it had a name.
+    answer(shop, DATED, sheet(shop, 9, 5), "book them", source="till 3", **BY_DAY)
     assert shop.sold() == [8, 0, 0]
 
 
