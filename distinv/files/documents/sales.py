@@ -190,11 +190,17 @@ class Sales:
         self._keep(rows)
         return rows
 
+    def _id_of(self, file: str, own_id: str) -> str:
+        """Return a file's id. An equal file without this source has the same, and gets another."""
+        file_id = file.rpartition(" ")[2]
+        is_taken = file_id == own_id or self._files.get(f"{self._prefix}file {file_id}")
+        return file if is_taken and self._prefix not in file else file_id
+
     def _compare(self, files: Iterable[str], file_id: str, is_whole: bool) -> Plan:
         documents = self._documents
         locations = {row.location for new in documents for _, row in new.rows}
         booked = [
-            (file.rpartition(" ")[2], _moment_of(row), row)
+            (self._id_of(file, file_id), _moment_of(row), row)
             for file in dict.fromkeys(files)
             for row in self._rows_of(file)
             if row.entry.location in locations

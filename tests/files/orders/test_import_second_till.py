@@ -70,3 +70,18 @@ def test_receipts_with_booked_numbers_can_be_from_a_second_till(shop):
     (answer,) = [each for each in question.answers if "second till" in each.label]
     shop.sell(*other, **answer.options)
     assert shop.mugs == 15
+
+
+def test_very_same_file_from_before_the_name_is_not_booked_again(shop):
+    lines = "Date,SKU,Qty", f"{MONDAY} 10:00,MUG,3"
+    shop.at(20).sell(*lines)
+    shop.at(44).sell(*lines, source="till 2")
+    assert shop.mugs == 17
+
+
+def test_equal_files_of_two_tills_stay_two_reports(shop):
+    shop.at(12).sell(DAYS, f"{MONDAY},MUG,3")
+    shop.at(13).answer("book them", DAYS, f"{MONDAY},MUG,3", source="till 2")
+    shop.at(15).answer("book the difference", DAYS, f"{MONDAY},MUG,5", source="till 2")
+    shop.at(20).answer("book the difference", DAYS, f"{MONDAY},MUG,7", source="till 2")
+    assert shop.mugs == 10
