@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import partial
 from typing import Any, NamedTuple
 
@@ -13,18 +13,18 @@ from distinv.api import query_builders
 from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
 from distinv.api.history.entries import ledger_as_booked
+from distinv.api.history.latest import entries_at
 from distinv.api.many_lists import rows_of_each
-from distinv.api.paging import PAGE_ROWS, pages
+from distinv.api.paging import pages
 from distinv.files.booking.marks import ImportMark, read_mark, undo_reference
 from distinv.files.booking.senders import Senders
 from distinv.inventory.protocol.kits import Kits
 from distinv.inventory.protocol.level_key import LevelKey
 from distinv.model import LedgerEntry
 
-_MOVEMENTS = ("receive", "adjust", "ship", "fulfill")
+MOVEMENTS = ("receive", "adjust", "ship", "fulfill")
 """The kinds of entry that book a row. A sale across partitions is fulfilled."""
-_FIRST_PAGE_ROWS = 20
-"""Most searches end early, so they begin with a small page."""
+_NO_SALES = ("receive", "adjust")
 
 
 class BookedRow(NamedTuple):
@@ -47,37 +47,19 @@ class BookedRow(NamedTuple):
         return time_us_of(self.entry.occurred_at or self.entry.at)
 
 
-async def rows_at(
+async def sales_at(
     backend: Backend, since_us: Mapping[LevelKey, int], limit: int | None = None
 ) -> list[BookedRow]:
-    """Return the rows booked at each level since its time, among its latest `limit` entries."""
-
-    async def search(backend: Backend, level: LevelKey) -> list[LedgerEntry]:
-        sku, location = level
-        cluster = backend.cluster_of(sku)
-        return await latest_entries(cluster, since_us[level], limit, sku=sku, location=location)
-
-    found = await backend.run_each(search, list(since_us))
-    return await rows_in(backend, [entry for entries in found for entry in entries])
+    """Return the sales booked at each level since its time, among its latest `limit` entries."""
+    entries = await entries_at(backend, since_us, limit)
+    return await rows_in(backend, [entry for entry in entries if entry.kind not in _NO_SALES])
 
 
-async def latest_entries(
-    backend: Backend, since_us: int, limit: int | None = None, **filters: Any
-) -> list[LedgerEntry]:
-    """Return the entries that were booked since a time, newest first.
-
-    The ledger's own filter `since` would be rejected if that time is archived.
-    """
-    found: list[LedgerEntry] = []
-    listing = partial(ledger_as_booked, newest_first=True, **filters)
-    page = await backend.query(listing(limit=_FIRST_PAGE_ROWS))
-    while True:
-        recent = [entry for entry in page if time_us_of(entry.at) >= since_us]
-        found += recent
-        if page.next is None or len(recent) < len(page) or (limit and len(found) >= limit):
-            return found[:limit]
-        rows = min(PAGE_ROWS, _FIRST_PAGE_ROWS + 4 * len(found), limit or PAGE_ROWS)
-        page = await backend.query(listing(after=page.next, limit=rows))
+async def undone_among(backend: Backend, import_ids: Collection[str]) -> set[str]:
+    """Return the imports that may have been undone, at least in part."""
+    queries = [ledger_as_booked(reference=undo_reference(each), limit=1) for each in import_ids]
+    pages = await backend.query_each(queries)
+    return {each for each, page in zip(import_ids, pages, strict=True) if page or page.next}
 
 
 async def rows_in(backend: Backend, entries: Sequence[LedgerEntry]) -> list[BookedRow]:
@@ -131,7 +113,7 @@ def with_parts(rows: Iterable[BookedRow], kits: Kits) -> list[BookedRow]:
 def _marked(entries: Iterable[LedgerEntry]) -> list[BookedRow]:
     rows = []
     for entry in entries:
-        if entry.kind in _MOVEMENTS and entry.note:
+        if entry.kind in MOVEMENTS and entry.note:
             mark = read_mark(entry.note)
             if mark.import_id:
                 rows.append(BookedRow(entry, mark, entry.delta))

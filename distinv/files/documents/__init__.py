@@ -12,4 +12,5 @@ For example, Monday's report has 3 mugs at noon, and 5 mugs after closing.
    The booked document now has 5 mugs and two *versions*, so both files are skipped from now on.
 
 `deliveries` and `sales` direct these steps, and `attempts` tells a retry from a repetition.
+`screening` spares them the booked deliveries that cannot resemble the file.
 """

@@ -10,10 +10,10 @@ from typing import Any
 from distinv._util.messages import Message
 from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
+from distinv.api.history.latest import BriefEntry, brief_entries_since, latest_entries
 from distinv.files.booking.booked_rows import (
     BookedRow,
     entries_of,
-    latest_entries,
     rows_in,
     with_parts,
 )
@@ -23,6 +23,7 @@ from distinv.files.documents.attempts import Attempt, attempts_of, sent_batches,
 from distinv.files.documents.document import Moment, earliest_us, moment_of
 from distinv.files.documents.plan import Plan, Shelf, split
 from distinv.files.documents.rules import RECENT_US, Numbers, Rules
+from distinv.files.documents.screening import Screen
 from distinv.files.questions import answer, asking
 from distinv.files.reading.import_rows import ImportRow
 from distinv.files.reading.table import Table
@@ -34,7 +35,7 @@ from distinv.model import LedgerEntry, Question, Receipt, datetime_of
 
 _SAMPLED_ITEMS = 4
 _SAMPLED_ENTRIES = 100
-"""Notes with a number, and old ones, are looked for among these latest entries of a few items."""
+"""Numbered notes, and those of release 1.1, are looked for among these entries of a few items."""
 
 
 class Deliveries:
@@ -89,13 +90,13 @@ class Deliveries:
             return backend.run_blocking(partial(self._compare, attempts, chosen, is_whole=is_whole))
 
         if not begun:
-            await self._load(samples)
+            await self._load(samples, attempts)
             return fresh, await compare(fresh)
         last = begun[-1]
         batches = dict(enumerate(lines_by_batch, 1))
         # The keys come first, so that the ledger has all rows of the batches that count as sent.
         sent = await sent_batches(backend, last.import_id, batches)
-        await self._load(samples)
+        await self._load(samples, attempts)
         own = [row for row in self._booked if row.mark.import_id == last.import_id]
         is_hidden = bool(last.expired) or self._lacks_rows(own, sent.values())
         retry = self.as_new()
@@ -154,7 +155,7 @@ class Deliveries:
         )
         raise asking(Question("repeated_file", "file", text, answers))
 
-    async def _load(self, samples: Iterable[LedgerEntry]) -> None:
+    async def _load(self, samples: Iterable[LedgerEntry], attempts: Iterable[Attempt]) -> None:
         backend = self._backend
         documents = self._documents
         numbers = dict.fromkeys(new.number for new in documents if new.number)
@@ -173,25 +174,39 @@ class Deliveries:
             elif unnumbered and entry.reference != UNNUMBERED:  # A note may have lost its number.
                 searches[entry.reference] = {"reference": entry.reference}
         entries = list(dict.fromkeys(await entries_of(backend, searches.values())))
+        origins = [read_mark(entry.note or "").document.origin for entry in entries]
+        screen = Screen(
+            kind=self._table.kind,
+            documents=documents,
+            locations=self._locations,
+            kits=self._kits,
+            import_ids={self._part_of, *origins, *[each.import_id for each in attempts]},
+        )
+        recent: list[BriefEntry] = []
         for cluster in dict.fromkeys(map(backend.cluster_of, self._skus)):
-            entries += await latest_entries(cluster, since_us, reference=UNNUMBERED)
+            recent += await brief_entries_since(cluster, since_us, reference=UNNUMBERED)
+        entries += await screen.entries_in(backend, recent)
         rows = with_parts(await rows_in(backend, entries), self._kits)
         source = self._table.options.source_name
         self._booked = [row for row in rows if row.mark.document.source == source]
 
     async def _samples(self) -> list[LedgerEntry]:
         """Return the latest entries of this kind for a few of the file's items."""
-        step = ceil(len(self._skus) / _SAMPLED_ITEMS) or 1
-        entries = []
-        for sku in self._skus[::step]:
-            search = partial(latest_entries, self._backend.cluster_of(sku), sku=sku)
-            # An equal file of any age has the first item too.
-            is_first = sku == self._skus[0]
-            entries += await search(0 if is_first else self._now_us - RECENT_US, _SAMPLED_ENTRIES)
-            if is_first and not all(new.number for new in self._documents):
-                # This reaches further back, because it leaves out the sales.
-                entries += await search(0, _SAMPLED_ENTRIES, reference=UNNUMBERED)
+        if not self._skus:
+            return []
+        first, *others = self._skus[:: ceil(len(self._skus) / _SAMPLED_ITEMS)]
+        # An equal file of any age has the first item too.
+        search = partial(latest_entries, self._backend.cluster_of(first), 0, sku=first)
+        entries = await search(_SAMPLED_ENTRIES)
+        if len(entries) == _SAMPLED_ENTRIES and not all(new.number for new in self._documents):
+            entries += await search(reference=UNNUMBERED, until=entries[-1].seq)
+        for recent in await self._backend.run_each(self._recent_entries, others):
+            entries += recent
         return [entry for entry in entries if entry.kind == self._table.kind]
+
+    async def _recent_entries(self, backend: Backend, sku: str) -> list[LedgerEntry]:
+        since_us = self._now_us - RECENT_US
+        return await latest_entries(backend.cluster_of(sku), since_us, _SAMPLED_ENTRIES, sku=sku)
 
     def _compare(self, attempts: Sequence[Attempt], chosen: Attempt, *, is_whole: bool) -> Plan:
         table = self._table

@@ -2,14 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Sequence, Set
 from typing import Literal, NamedTuple, TypeAlias
 
 from attrs import frozen
 
 from distinv._util.messages import Message
 from distinv.config import SECOND
-from distinv.files.documents.document import BookedDocument, Document, Totals, added_up, contains
+from distinv.files.documents.document import (
+    BookedDocument,
+    Document,
+    Slot,
+    Totals,
+    added_up,
+    contains,
+)
 from distinv.files.questions import answer
 from distinv.files.reading.options import ReadingOptions
 from distinv.model import Answer, Question
@@ -30,6 +37,11 @@ class Decision(NamedTuple):
 Numbers: TypeAlias = Literal["notes", "orders", "unclear"]
 """What the references number. A purchase order is no key, because it can arrive in parts."""
 BOOK = Decision("book")
+
+
+def repeats_half(changes: Set[tuple[Slot, int]], booked: Totals) -> bool:
+    """Return whether at least half of the booked totals are among a file's changes."""
+    return 2 * len(booked.items() & changes) >= len(booked)
 
 
 @frozen(kw_only=True)
@@ -174,7 +186,7 @@ class Rules:
         if self.is_sales:
             return contains(new.totals, totals)
         has_one_item = len(totals) == 1 and totals.keys() == new.totals.keys()
-        return has_one_item or 2 * len(totals.items() & new.totals.items()) >= len(totals)
+        return has_one_item or repeats_half(new.totals.items(), totals)
 
     def _saved_decision(self, new: Document, near: Sequence[BookedDocument]) -> Decision | None:
         """Apply the options about all reports of a till, as long as the file fits them."""

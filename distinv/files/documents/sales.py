@@ -7,12 +7,23 @@ reference, so the search follows the file's levels, and then completes the files
 from __future__ import annotations
 
 import re
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from functools import partial
+from heapq import nsmallest
+from itertools import chain
 
 from distinv.api.backend import Backend
-from distinv.files.booking.booked_rows import BookedRow, entries_of, rows_at, rows_in, with_parts
+from distinv.api.history.latest import entries_at
+from distinv.files.booking.booked_rows import (
+    MOVEMENTS,
+    BookedRow,
+    entries_of,
+    rows_in,
+    sales_at,
+    with_parts,
+)
+from distinv.files.booking.marks import read_mark
 from distinv.files.booking.rejected_lines import import_completed_by
 from distinv.files.documents.attempts import RETRY_US, id_of_turn
 from distinv.files.documents.document import (
@@ -32,7 +43,7 @@ from distinv.files.reading.table import Table
 from distinv.files.timing.moved import own_time_us
 from distinv.inventory.protocol.kits import Kits
 from distinv.inventory.protocol.level_key import LevelKey
-from distinv.model import datetime_of
+from distinv.model import LedgerEntry, datetime_of
 
 _LINE_REFERENCE = re.compile(r"(?P<prefix>.*)file (?P<file>[0-9a-f]+):(?P<line>[0-9]+)")
 _PAGE_PREFIX = re.compile("[0-9a-f]{8}/")
@@ -40,6 +51,9 @@ _PAGE_PREFIX = re.compile("[0-9a-f]{8}/")
 _SAMPLED_LEVELS = 20
 _SAMPLED_ENTRIES = 200
 """Without a readable date, only the latest entries of the best-selling levels are searched."""
+_PROBED_LEVELS = 3
+_PROBED_ENTRIES = 2_000
+"""An equal report is looked for among this many entries of a level. That is years of reports."""
 _BLOCK_LINES = 50
 """A file's length is not recorded, so it is taken to end where this many lines are not booked."""
 
@@ -118,10 +132,9 @@ class Sales:
             sold.update({(kit, location): 0 for kit in self._kits})
         since_us = earliest_us(self._documents)
         if since_us is not None:
-            self._keep(await rows_at(backend, dict.fromkeys(sold, since_us)))
+            self._keep(await sales_at(backend, dict.fromkeys(sold, since_us)))
         if any(earliest_us([new]) is None for new in self._documents):
-            levels = {level: 0 for level, _ in sold.most_common(_SAMPLED_LEVELS)}
-            self._keep(await rows_at(backend, levels, _SAMPLED_ENTRIES))
+            await self._search_undated(sold)
         self._forget_other_tills()
         files = await backend.run_blocking(lambda: list(filter(self._may_matter, self._files)))
         origins = {row.mark.document.origin for file in files for row in self._rows_of(file)}
@@ -130,6 +143,39 @@ class Sales:
         for file in dict.fromkeys(files):
             await self._complete(file)
         return await backend.run_blocking(partial(self._compare, files, file_id, is_whole))
+
+    async def _search_undated(self, sold: Counter[LevelKey]) -> None:
+        """Read the recent sales of the best-selling levels, and older ones only if they matter."""
+        backend = self._backend
+        levels = [level for level, _ in sold.most_common(_SAMPLED_LEVELS)]
+        since_us = self._now_us - RECENT_US
+        equal = await self._maybe_equal()
+        if equal is None or equal:
+            since_us = 0
+        self._keep(await sales_at(backend, dict.fromkeys(levels, since_us), _SAMPLED_ENTRIES))
+        self._keep(await rows_in(backend, equal or []))
+
+    async def _maybe_equal(self) -> list[LedgerEntry] | None:
+        """Return some entries of the reports that may equal the file, or None if any report may.
+
+        An equal report has every level of the file, so a few of them rule out nearly all others.
+        The levels with the least sales tend to have the shortest histories.
+        """
+        new, *others = self._documents
+        parts = {sku for kit in self._kits.values() for sku, _ in kit}
+        totals = {level: units for (level, _), units in new.totals.items() if level[0] not in parts}
+        if others or new.day or not totals:
+            return None
+        found: dict[str, list[LedgerEntry]] | None = None
+        for level in nsmallest(_PROBED_LEVELS, totals, key=lambda level: abs(totals[level])):
+            entries = await entries_at(self._backend, {level: 0}, _PROBED_ENTRIES)
+            reports = _reports_with(totals[level], entries)
+            if found is not None:
+                reports = {each: found[each] + reports[each] for each in found if each in reports}
+            found = reports
+            if not found:
+                break
+        return list(chain.from_iterable((found or {}).values()))
 
     def _keep(self, rows: Iterable[BookedRow]) -> None:
         for row in rows:
@@ -231,6 +277,27 @@ class Sales:
         plan = Plan(self._table.options.source_name)
         plan.compare(documents, shelf, rules, is_whole=is_whole)
         return plan
+
+
+def _reports_with(units: int, entries: Sequence[LedgerEntry]) -> dict[str, list[LedgerEntry]]:
+    """Group a level's entries by report, and keep those that may once have had this total."""
+    reports: defaultdict[str, list[LedgerEntry]] = defaultdict(list)
+    replaced = set()
+    sold: Counter[tuple[str, str]] = Counter()
+    for entry in entries:
+        if match := _LINE_REFERENCE.fullmatch(entry.reference or ""):
+            origin = read_mark(entry.note or "").document.origin
+            replaced.add(origin)
+            reports[origin or match["file"]].append(entry)
+            if entry.kind in MOVEMENTS:
+                sold[match["prefix"], match["file"]] += entry.delta
+    equal = {report for (_, report), total in sold.items() if total == units}
+    reversals = [entry for entry in entries if entry.kind == "reverse"]
+    return {
+        report: [*own, *reversals]
+        for report, own in reports.items()
+        if reversals or report in replaced or report in equal
+    }
 
 
 def _has_seconds(clocks: Iterable[str]) -> bool:

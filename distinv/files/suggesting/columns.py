@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from copy import deepcopy
+from functools import cache
 
 from distinv._util.messages import Message
 from distinv.errors import InvalidRequest
@@ -21,6 +22,7 @@ from distinv.model import Question
 
 _OWN_HEADINGS = (*KNOWN, "scale", "attributes", "discontinued", "components")
 """distinv's own headings, which keep their meaning even if a location has the same name."""
+_GROUPED = {heading for groups in GROUPS.values() for group in groups for heading in group}
 _DISPENSABLE = ("name", "reorder_point", "date")
 """Roles that an import of quantities leaves out rather than ask which column is meant."""
 
@@ -68,7 +70,14 @@ def system_of(headings: Sequence[object]) -> System | None:
     A known export needs no guessing: its format says which of several quantities is the stock.
     """
     names = set(map(heading_of, headings))
+    if names.isdisjoint(_sku_headings_of_systems()):
+        return None
     return next((system for system in systems() if system.wrote(names)), None)
+
+
+@cache
+def _sku_headings_of_systems() -> set[str]:
+    return {heading for system in systems() for heading in system.columns["sku"]}
 
 
 def _check_one_column_per_location(chosen: Columns) -> None:
@@ -88,8 +97,12 @@ def _check_one_column_per_location(chosen: Columns) -> None:
 
 def _add_known(columns: Columns) -> None:
     """Give each open role to the heading that matches it best. Raises AnswerNeeded for ties."""
+    roles = _open_roles(columns)
+    # Each of a file's first rows is tried as the headings, and most of them are data.
+    if not any(_may_match(columns.headings[position], roles) for position in columns.unused):
+        roles = []
     questions = []
-    for role in _open_roles(columns):
+    for role in roles:
         found = _positions_for(role, columns)
         if len(found) > 1 and role not in SEVERAL:
             if role in _DISPENSABLE and columns.wanted.amount:
@@ -101,6 +114,13 @@ def _add_known(columns: Columns) -> None:
     if questions:
         raise asking(*questions)
     _add_german_order_number(columns)
+
+
+def _may_match(heading: str, roles: Sequence[str]) -> bool:
+    """Return whether `_positions_for` may find a heading for any of the roles."""
+    if heading.strip().lower() in (*roles, "quantity", "auf lager") or meaning_of_flag(heading):
+        return True
+    return heading_of(heading) in _GROUPED or without_unit(heading) in _GROUPED
 
 
 def _open_roles(columns: Columns) -> list[str]:

@@ -17,7 +17,8 @@ from distinv.api import calls
 from distinv.api.arguments import all_happened
 from distinv.api.backend import Backend
 from distinv.api.history.counts import latest_counts
-from distinv.files.booking.booked_rows import BookedRow, latest_entries, rows_in
+from distinv.api.history.latest import entries_at, latest_entries
+from distinv.files.booking.booked_rows import BookedRow, rows_in
 from distinv.files.checking.preview import key_of
 from distinv.files.questions import answer, asking
 from distinv.files.reading.import_rows import ImportRow
@@ -97,14 +98,7 @@ class BookedSpans:
             for cluster in {self._backend.cluster_of(sku) for sku, _ in counted_us}:
                 entries += await latest_entries(cluster, min(counted_us.values()))
             return [entry for entry in entries if (entry.sku, entry.location) in counted_us]
-
-        async def search(backend: Backend, level: LevelKey) -> list[LedgerEntry]:
-            sku, location = level
-            cluster = backend.cluster_of(sku)
-            return await latest_entries(cluster, counted_us[level], sku=sku, location=location)
-
-        found = await self._backend.run_each(search, list(counted_us))
-        return [entry for entries in found for entry in entries]
+        return await entries_at(self._backend, counted_us)
 
     def _question(self, name: str, rows: list[BookedRow]) -> Question:
         shown = self._table.spans.shown

@@ -16,7 +16,7 @@ from distinv.api.backend import Backend
 from distinv.api.history.counts import latest_counts
 from distinv.config import SECOND
 from distinv.errors import InvalidRequest
-from distinv.files.booking.booked_rows import rows_at
+from distinv.files.booking.booked_rows import sales_at
 from distinv.files.checking.preview import key_of
 from distinv.files.questions import answer, asking
 from distinv.files.reading.import_rows import ImportRow
@@ -47,6 +47,8 @@ MOVED = "moved"
 """The kind of the question."""
 _SAME_EVENING_US = DAY_US // 2
 """A more recent import may be another part of the same report, and so does not begin its span."""
+_USUAL_GAP_US = 8 * DAY_US
+"""The previous import is looked for within this time first, which spares reading older sales."""
 _SAMPLED_LEVELS = 10
 _SEARCHED_ENTRIES = 100
 """A search that misses the previous import only makes the span longer."""
@@ -63,15 +65,25 @@ async def begin_undated_sales(backend: Backend, table: Table, rows: Iterable[Imp
     spans = table.spans
     spans.undated = spans.undated._replace(start_us=0)
     levels = await backend.run_blocking(partial(_undated_sample, table, rows))
+    recent_us = spans.now_us - _USUAL_GAP_US
+    start_us = await _end_of_previous(backend, table, levels, recent_us)
+    if start_us < recent_us:
+        start_us = await _end_of_previous(backend, table, levels, 0)
+    spans.undated = spans.undated._replace(start_us=start_us)
+
+
+async def _end_of_previous(
+    backend: Backend, table: Table, levels: Sequence[LevelKey], since_us: int
+) -> int:
+    """Return the time up to which imports since a time have booked the sales of all locations."""
     source = table.options.source_name
     previous_us = {location: 0 for _, location in levels}
-    for row in await rows_at(backend, dict.fromkeys(levels, 0), _SEARCHED_ENTRIES):
-        is_sale = row.entry.kind in ("ship", "fulfill") and row.units
-        is_earlier = row.booked_us < spans.now_us - _SAME_EVENING_US
-        if is_sale and is_earlier and row.mark.document.source == source:
+    for row in await sales_at(backend, dict.fromkeys(levels, since_us), _SEARCHED_ENTRIES):
+        is_earlier = row.booked_us < table.spans.now_us - _SAME_EVENING_US
+        if row.units and is_earlier and row.mark.document.source == source:
             location = row.entry.location
             previous_us[location] = max(previous_us[location], row.moved_us)
-    spans.undated = spans.undated._replace(start_us=min(previous_us.values(), default=0))
+    return min(previous_us.values(), default=0)
 
 
 def _undated_sample(table: Table, rows: Iterable[ImportRow]) -> list[LevelKey]:

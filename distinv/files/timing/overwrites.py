@@ -20,10 +20,10 @@ from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
 from distinv.api.history.commands import PastCommand
 from distinv.api.history.counts import LatestCount, latest_counts
+from distinv.api.history.latest import entries_at, latest_entries
 from distinv.api.history.names import COUNT
-from distinv.api.history.reading import commands_since, reading_cost
+from distinv.api.history.reading import commands_since, latest_seq, reading_cost
 from distinv.errors import InvalidRequest, Unavailable, VersionMismatch
-from distinv.files.booking.booked_rows import latest_entries
 from distinv.files.booking.marks import read_mark
 from distinv.files.questions import answer, asking
 from distinv.files.reading.import_rows import ImportRow
@@ -183,18 +183,9 @@ async def _likely_overwrites(
     found = await _in_history(backend, min(since_us.values()), budget)
     if found is not None:
         return _in_force(found)
-
-    async def search(backend: Backend, level: LevelKey) -> list[LedgerEntry]:
-        sku, location = level
-        cluster = backend.cluster_of(sku)
-        return await latest_entries(
-            cluster, since_us[level], _SAMPLED_ENTRIES, sku=sku, location=location
-        )
-
     levels = list(since_us)
-    sample = levels[:: ceil(len(levels) / _SAMPLED_LEVELS)]
-    ledgers = await backend.run_each(search, sample)
-    return _in_force(_in_ledger([entry for entries in ledgers for entry in entries]))
+    sample = {level: since_us[level] for level in levels[:: ceil(len(levels) / _SAMPLED_LEVELS)]}
+    return _in_force(_in_ledger(await entries_at(backend, sample, _SAMPLED_ENTRIES)))
 
 
 async def _in_history(backend: Backend, since_us: int, budget: float) -> list[_Overwrite] | None:
@@ -206,7 +197,7 @@ async def _in_history(backend: Backend, since_us: int, budget: float) -> list[_O
         async for commands in await commands_since(backend, since_us):
             found += _in_commands(commands)
             budget -= sum(map(reading_cost, commands))
-            if budget < 0:
+            if budget < 0 and commands and commands[-1].seq < await latest_seq(backend):
                 return None
         return found[::-1]
     return None

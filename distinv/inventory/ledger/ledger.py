@@ -89,7 +89,7 @@ def _fill_from_records(
         # use up this page's budget too, and the cursor might never advance.
         if record.seq != page.begun:
             scanned += _lines_of(record) + (reader.blocks_read - blocks_read) * BLOCK_LINES
-        if page.add(list(enumerate(ledger_rows(record)))):
+        if page.may_list(record) and page.add(list(enumerate(ledger_rows(record)))):
             break
         blocks_read = reader.blocks_read
         if scanned >= limits.page_scan_rows:
@@ -133,6 +133,13 @@ class _Page:
         self._is_filtered = (query.sku, query.location, query.reference) != (None, None, None)
         self._room_bytes = limits.page_bytes
         self._last: tuple[int, int] | None = None
+
+    def may_list(self, record: Record) -> bool:
+        """Apply the filter by SKU to a whole command, which saves building its entries."""
+        sku = self._query.sku
+        if sku is None:
+            return True
+        return sku in [line.sku for effect in record.effects for line in effect.lines]
 
     def add(self, entries: Entries) -> bool:
         """Add a command's entries. If the page becomes full, set `next` and return True."""

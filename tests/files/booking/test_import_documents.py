@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 from datetime import timedelta
+from unittest.mock import Mock
 
 import pytest
 from support.files.order_imports import WEEKS_US, OrderImportStore
 
 from distinv import AnswerNeeded, InvalidRequest
-from distinv.files.booking import batches
+from distinv.files.booking import batches, senders
+from distinv.files.booking.marks import UNNUMBERED
+from distinv.files.documents import deliveries
 from distinv.model import datetime_of
 
 PLAIN = "sku,quantity"
@@ -195,3 +198,27 @@ def test_equal_parts_of_an_order_are_not_told_apart_by_its_date(shop, headings, 
     shop.now.now_us += 3 * DAY_US
     shop.answer(f"{headings},{PLAIN}", row, "book them")
     assert shop.received() == [12, 0, 0]
+
+
+def test_equal_note_is_found_behind_any_number_of_deliveries(shop):
+    shop.deliver(PLAIN, "A,12 B,6")
+    for _ in range(deliveries._SAMPLED_ENTRIES + 1):
+        shop.receive({"A": 1}, reference=UNNUMBERED)
+    shop.now.now_us += 30 * DAY_US
+    assert not shop.answer("Code,Qty", "A,12 B,6", "skip").applied
+
+
+def test_rest_of_a_partly_reversed_note_is_compared(shop):
+    report = shop.deliver(PLAIN, "A,12 B,6 C,4")
+    shop.reverse(report.seq, lines={"B": 6, "C": 4})
+    shop.answer(PLAIN, "A,10", "book the difference")
+    assert shop.received() == [10, 0, 0]
+
+
+def test_senders_of_unrelated_notes_are_not_looked_up(shop, monkeypatch):
+    for units in range(1, 4):
+        shop.deliver(PLAIN, f"A,{units} B,{units}")
+    read_command = Mock(wraps=senders.read_command)
+    monkeypatch.setattr(senders, "read_command", read_command)
+    assert shop.deliver(PLAIN, "A,9 B,9").applied == 2
+    assert not read_command.called

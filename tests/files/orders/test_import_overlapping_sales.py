@@ -219,3 +219,12 @@ def test_repeated_sales_are_found_beside_an_archive(shop):
     report = shop.load(DATED, sheet(shop, 23, 5, -1), on_error="skip", **BY_DAY, **SKIP)
     assert [question.kind for question in report.questions] == ["archived_order"]
     assert shop.sold() == [3, 0, 0]
+
+
+def test_equal_undated_report_is_found_behind_many_sales(shop):
+    shop.receive({"A": 300, "B": 300})
+    shop.load(UNDATED, "A,2 B,1", **ALL)
+    for _ in range(201):
+        shop.ship({"A": 1, "B": 1})
+    shop.now.now_us += 3 * WEEKS_US
+    assert not answer(shop, UNDATED, "B,1 A,2", "skip", **ALL).applied
