@@ -13,6 +13,7 @@ from distinv.cli.files.column_table import ColumnTable
 from distinv.cli.files.report import show_preview
 from distinv.cli.output import say
 from distinv.errors import AnswerNeeded, InvalidRequest
+from distinv.files.documents.rules import REPEATED_FILE, named_source
 from distinv.files.questions import QUESTIONS_SHOWN, answer
 from distinv.files.reviewing.review import LayoutReview
 from distinv.files.timing.figures import typed_answer
@@ -171,6 +172,8 @@ class Dialog:
                 say(f"  {code}: {choice.label}")
             if question.kind == FIGURES_TIME:
                 say("  or enter the time, as in time=2026-01-31 08:00")
+            elif question.kind == REPEATED_FILE:
+                say("  or name another till or supplier, as in source=market stall")
 
     def _next_entry(self) -> str:
         """List what the person can enter now, and wait for it."""
@@ -214,6 +217,9 @@ class Dialog:
                 return typed_answer(asked[0], parse_time(value)).options
             say("Write the date and the time of day, as in time=2026-01-31 08:00.")
             return None
+        asked = [question for question in self._attempt.questions if question.kind == REPEATED_FILE]
+        if name == "source" and value and asked:
+            return named_source(asked[0], value).options
         if label := self._table.label_of(name):
             role, _, _location = value.partition("@")
             if role in self._review.roles:

@@ -22,7 +22,7 @@ from distinv.files.booking.rejected_lines import import_completed_by
 from distinv.files.documents.attempts import Attempt, attempts_of, sent_batches, with_expired
 from distinv.files.documents.document import Moment, earliest_us, moment_of
 from distinv.files.documents.plan import Plan, Shelf, split
-from distinv.files.documents.rules import RECENT_US, Numbers, Rules
+from distinv.files.documents.rules import RECENT_US, REPEATED_FILE, Numbers, Rules
 from distinv.files.documents.screening import Screen
 from distinv.files.questions import answer, asking
 from distinv.files.reading.import_rows import ImportRow
@@ -153,7 +153,7 @@ class Deliveries:
                 Message("book them, because they are further goods"), documents={"file": "book"}
             ),
         )
-        raise asking(Question("repeated_file", "file", text, answers))
+        raise asking(Question(REPEATED_FILE, "file", text, answers))
 
     async def _load(self, samples: Iterable[LedgerEntry], attempts: Iterable[Attempt]) -> None:
         backend = self._backend

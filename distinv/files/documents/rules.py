@@ -21,6 +21,8 @@ from distinv.files.questions import answer
 from distinv.files.reading.options import ReadingOptions
 from distinv.model import Answer, Question
 
+REPEATED_FILE = "repeated_file"
+"""The kind of the question."""
 RECENT_US = 14 * 24 * 3_600 * SECOND
 """Time for which a document without a key may come again in another form."""
 TELLING_ROWS = 5
@@ -37,6 +39,14 @@ class Decision(NamedTuple):
 Numbers: TypeAlias = Literal["notes", "orders", "unclear"]
 """What the references number. A purchase order is no key, because it can arrive in parts."""
 BOOK = Decision("book")
+
+
+def named_source(question: Question, name: str) -> Answer:
+    """Return the answer for a till or a supplier whose name a person has typed."""
+    label = Message("keep them apart, because they are from {name!r}", name=name)
+    offered = [each.options for each in question.answers if "source" in each.options]
+    options = offered[0] if offered else {}
+    return Answer(label, {**options, "source": name})
 
 
 def repeats_half(changes: Set[tuple[Slot, int]], booked: Totals) -> bool:
@@ -219,7 +229,7 @@ class Rules:
             text = Message(
                 "these rows resemble those that import {import_id} booked on {day}", **about
             )
-        return Question("repeated_file", new.name, text, tuple(self._answers(new, near)))
+        return Question(REPEATED_FILE, new.name, text, tuple(self._answers(new, near)))
 
     def _answers(self, new: Document, near: Sequence[BookedDocument]) -> list[Answer]:
         def choosing(label: str, choice: str, **saved: str) -> Answer:

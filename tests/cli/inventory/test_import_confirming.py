@@ -33,10 +33,10 @@ def unattended(shop, file):
 def at_terminal(one_server, file):
     """Return a function that imports the file, types lines and then Ctrl+D."""
 
-    def run(*lines, end="\x04"):
+    def run(*lines, end="\x04", kind="set"):
         ours, theirs = pty.openpty()
         os.write(ours, "\n".join([*lines, end]).encode())
-        command = [sys.executable, "-c", WITHOUT_WAIT, "import", file, "--kind", "set"]
+        command = [sys.executable, "-c", WITHOUT_WAIT, "import", file, "--kind", kind]
         with subprocess.Popen(
             [*command, *one_server.client_arguments], stdin=theirs, stdout=theirs, stderr=theirs
         ) as process:
@@ -137,3 +137,14 @@ def test_partly_typed_line_shows_that_a_person_is_present():
     assert (status, os.read(theirs, 9) if not status else b"") == (0, b"3=loc")
     os.close(ours)
     os.close(theirs)
+
+
+@pytest.mark.slow
+def test_another_supplier_can_be_named(shop, file, at_terminal):
+    file.write_text("sku,on_hand\nsinappi,0\n")
+    assert at_terminal("time=2026-01-31 08:00", "y")[0] == 0
+    file.write_text("sku,quantity\nsinappi,4\n")
+    assert shop("import", str(file), "--kind", "receive").status == 0
+    file.write_text("sku,quantity\nsinappi,5\n")
+    status, shown = at_terminal("source=market stall", "y", kind="receive")
+    assert (status, on_hand(shop, "sinappi")) == (0, 9), shown
