@@ -10,10 +10,11 @@ by `files.orders`.
 For example, a delivery file has 600 lines of 1 mug each, and is imported with the id "march".
 
 1. `importing` reads and validates the rows, and `tally` tracks the outcome of each line.
-2. `batches` simulates the changes, and sends 500 rows under the key "march:1" and 100 under
-   "march:2". Both commands have the note "import march", which `marks` writes and recognizes. The
-   stock goes from 0 to 600. A second run sends the same keys, so the inventory books nothing. This
-   holds as long as it remembers the keys. For other files, see `files.documents`.
+2. `batching` divides the rows and simulates the changes. `batches` sends 500 rows under the key
+   "march:1" and 100 under "march:2". Both commands have the note "import march", which `marks`
+   writes and recognizes. The stock goes from 0 to 600. A second run sends the same keys, so the
+   inventory books nothing. This holds as long as it remembers the keys. `earlier_batches` compares
+   a batch that differs from the first run's. For other files, see `files.documents`.
 3. The shop sells 50 mugs, and then calls `undo_import("march")`, which `undo` carries out.
    `import_history` finds both batches in the history, and records them in an `import_run.Run`.
    `undo_levels` plans to reverse 500 and 50, as only 550 are left. The report lists the other 50.

@@ -7,7 +7,7 @@ from support.inventory.archiving import archive_up_to
 from support.overwrites import send_overwrite
 
 from distinv.api.history import later_movements
-from distinv.files.booking import batches
+from distinv.files.booking import batching
 
 
 @pytest.fixture
@@ -41,7 +41,7 @@ def test_preview_keeps_later_sales_and_counts_the_levels_that_it_leaves_out(shop
 
 
 def test_nothing_is_applied_if_a_line_is_below_its_reservations(shop, load, monkeypatch):
-    monkeypatch.setattr(batches, "BATCH_ROWS", 1)
+    monkeypatch.setattr(batching, "BATCH_ROWS", 1)
     shop.ship({"C": 1})
     shop.reserve({"C": 5})
     report = load("A,5", "B,5", "C,5")

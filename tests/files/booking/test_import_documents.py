@@ -9,7 +9,7 @@ import pytest
 from support.files.order_imports import WEEKS_US, OrderImportStore
 
 from distinv import AnswerNeeded, InvalidRequest
-from distinv.files.booking import batches, senders
+from distinv.files.booking import batches, batching, senders
 from distinv.files.booking.marks import UNNUMBERED
 from distinv.files.documents import deliveries
 from distinv.model import datetime_of
@@ -172,7 +172,7 @@ def test_interrupted_import_resumes_silently_after_a_week(shop, monkeypatch, is_
         if done:
             raise KeyError
 
-    monkeypatch.setattr(batches, "BATCH_ROWS", 1)
+    monkeypatch.setattr(batching, "BATCH_ROWS", 1)
     monkeypatch.setattr(batches.BatchImport, "_must_wait_for", lambda _, sent, limit: bool(sent))
     if is_correction:
         shop.deliver(PLAIN, "B,2")

@@ -8,12 +8,12 @@ from support.files.text_imports import TextImporter
 
 from distinv import OutcomeUnknown
 from distinv.api.backend import backend_of
-from distinv.files.booking import batches
+from distinv.files.booking import batching
 
 
 @pytest.mark.parametrize("earlier", [0, 1, 2])
 def test_only_lines_of_an_earlier_run_are_replayed(tmp_path, monkeypatch, earlier):
-    monkeypatch.setattr(batches, "BATCH_ROWS", 1)
+    monkeypatch.setattr(batching, "BATCH_ROWS", 1)
     rows = ["A,1", "A,1"]
     with DatedShop() as shop:
         shop.put_item("A")

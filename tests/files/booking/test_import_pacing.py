@@ -6,7 +6,7 @@ import pytest
 
 from distinv import InventoryStore, Unavailable
 from distinv.api.backend import backend_of
-from distinv.files.booking import batches, pacing
+from distinv.files.booking import batching, pacing
 
 SKUS = "ABCDEFGHIJKL"
 
@@ -46,7 +46,7 @@ class Link:
 def test_batches_in_flight_only_cover_the_round_trip(
     tmp_path, monkeypatch, round_trip_ms, batch_ms, expected
 ):
-    monkeypatch.setattr(batches, "BATCH_ROWS", 1)
+    monkeypatch.setattr(batching, "BATCH_ROWS", 1)
     path = tmp_path / "delivery.csv"
     path.write_text("sku,quantity\n" + "".join(f"{sku},2\n" for sku in SKUS))
     with InventoryStore() as store:

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from distinv import AnswerNeeded, ImportReport, InventoryStore
-from distinv.files.booking import batches
+from distinv.files.booking import batching
 
 DAY_US = 24 * 3_600 * 1_000_000
 START_US = 1_798_804_800_000_000  # Noon on 1 January 2027.
@@ -85,7 +85,7 @@ def test_undone_file_is_booked_again_without_a_question(shop: Shop) -> None:
 def test_undo_takes_back_all_of_an_import_that_was_resumed_after_a_month(
     shop: Shop, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(batches, "BATCH_ROWS", 1)
+    monkeypatch.setattr(batching, "BATCH_ROWS", 1)
     shop.receive(0, import_id="PO-7")
     shop.store.put_item("BOWL")
     shop.file.write_text("sku,quantity\nMUG,10\nBOWL,5\n")

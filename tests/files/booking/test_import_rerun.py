@@ -11,14 +11,14 @@ from support.checked_store import CheckedStore
 from support.files.text_imports import TextImporter
 
 from distinv.errors import InvalidRequest
-from distinv.files.booking import batches
+from distinv.files.booking import batching
 
 pytestmark = pytest.mark.usefixtures("current_files")
 
 
 @pytest.fixture
 def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
-    monkeypatch.setattr(batches, "BATCH_ROWS", 2)
+    monkeypatch.setattr(batching, "BATCH_ROWS", 2)
     with CheckedStore() as store:
         for sku in "AB":
             store.put_item(sku)

@@ -5,7 +5,7 @@ from support.dated_shop import DatedShop, hour
 from support.files.text_imports import TextImporter
 
 from distinv import Line
-from distinv.files.booking.batches import BATCH_ROWS
+from distinv.files.booking.batching import BATCH_ROWS
 
 pytestmark = pytest.mark.usefixtures("current_files")
 

@@ -26,7 +26,7 @@ from distinv import (
 from distinv.api.backend import backend_of
 from distinv.config import Limits
 from distinv.errors import AnswerNeeded
-from distinv.files.booking import batches, undo
+from distinv.files.booking import batching, undo
 
 pytestmark = pytest.mark.usefixtures("current_files")
 
@@ -46,7 +46,7 @@ def limits() -> Limits:
 @pytest.fixture
 def shop(limits: Limits, now: Clock, monkeypatch: pytest.MonkeyPatch) -> Iterator[InventoryStore]:
     """A store with ten each of A, B and C, which imports and undoes two rows per command."""
-    monkeypatch.setattr(batches, "BATCH_ROWS", 2)
+    monkeypatch.setattr(batching, "BATCH_ROWS", 2)
     monkeypatch.setattr(undo, "BATCH_ROWS", 2)
     with InventoryStore(clock=now, limits=limits) as store:
         store.execute([calls.put_item(sku, name=sku.lower()) for sku in "ABC"])

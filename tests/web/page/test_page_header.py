@@ -14,7 +14,7 @@ from support.web.tab import Tab
 
 from distinv.credentials import make_claims
 from distinv.errors import OutcomeUnknown
-from distinv.files.booking import batches
+from distinv.files.booking import batches, batching
 from distinv.testing import MemoryCluster, jumping_clock
 from distinv.wire.keyring import make_credential
 
@@ -301,7 +301,7 @@ async def test_interrupted_upload_is_completed_under_another_reference(
             raise OutcomeUnknown("No response.")
         return await begin(job, batch, no_op)
 
-    monkeypatch.setattr(batches, "BATCH_ROWS", 2)
+    monkeypatch.setattr(batching, "BATCH_ROWS", 2)
     file = "sku,quantity,reference\nMUG,1,OWN\nMUG,2,\nMUG,4,\n"
     await preview(tab, file, reference=first)
     with monkeypatch.context() as patch:

@@ -9,7 +9,7 @@ from support.web.asgi_shop import running_page
 from support.web.tab import Tab
 
 from distinv.errors import OutcomeUnknown
-from distinv.files.booking import batches
+from distinv.files.booking import batches, batching
 from distinv.testing import MemoryCluster, jumping_clock
 
 pytestmark = [pytest.mark.anyio, pytest.mark.slow]
@@ -85,7 +85,7 @@ async def test_only_completing_an_upload_takes_its_earlier_time(
             raise OutcomeUnknown("No response.")
         return await begin(job, batch, no_op)
 
-    monkeypatch.setattr(batches, "BATCH_ROWS", 2)
+    monkeypatch.setattr(batching, "BATCH_ROWS", 2)
     file = "sku,quantity\nMUG,1\nMUG,2\nMUG,4\n"
     await preview(tab, file, "receive", typed(50))
     with monkeypatch.context() as patch:
