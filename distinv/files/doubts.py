@@ -22,8 +22,6 @@ ALREADY_IN_STOCK = "already_in_stock"
 """The kind of doubt about the lines of one file, of which a layout records nothing."""
 COUNTED_CANCELLATIONS = "counted_cancellations"
 """The subject of such a doubt if this option answers it. Only an explicit answer is saved."""
-ABOUT_LINES = (ALREADY_IN_STOCK,)
-"""The kinds of doubt that a confirmed layout does not answer for the next file."""
 
 ABOUT_ITEMS = (UNUSED_NAMES, UNUSED_BARCODES, POSSIBLE_BARCODES)
 """The kinds of doubt that cannot change a quantity, so that they need no answer."""

@@ -2,6 +2,8 @@
 
 One such word shows that the file's author leaves out the signs. Each reason then needs an answer,
 because `found` may stand beside `broken`. The option `statuses` has the answers.
+
+A delivery cannot subtract goods, so it only asks whether such a title is harmless.
 """
 
 from __future__ import annotations
@@ -15,10 +17,11 @@ from distinv.files.reading.columns import positions_of
 from distinv.files.reading.corrections import EMPTY, is_negative, negated, whole_of
 from distinv.files.reading.row_reader import Row
 from distinv.files.reading.table import Table
-from distinv.files.words import words_for
+from distinv.files.words import MONTH_NAMES, words_for
 from distinv.model import Question
 
-LOSSES = words_for("mark_loss", "topic_defect")
+LOSSES = words_for("mark_loss", "topic_defect", "mark_sent_away")
+_AROUND_LOSS = words_for("around_loss", *MONTH_NAMES).keys
 _SUFFIX = " (unsigned)"
 """This keeps an answer about the reason `Damaged` from redefining the status `Damaged`."""
 _TEXTS_MAX = 20
@@ -67,6 +70,8 @@ class Losses:
 
     def questions(self) -> list[Question]:
         """Return a question for each text whose lines may go either way."""
+        if self._table.kind == "receive":
+            return self._questions_about_delivery()
         is_known_to_omit_signs = "out" in self._answers.values()
         if not self._names_loss and not is_known_to_omit_signs:
             return []
@@ -74,18 +79,35 @@ class Losses:
             return []
         return [_ask_about(text) for text in self._unanswered]
 
+    def _questions_about_delivery(self) -> list[Question]:
+        """Ask about a title like `Breakages`, but not `Report breakages within three days`."""
+        for text in self._titles():
+            word = LOSSES.first_in(text)
+            is_whole_title = _AROUND_LOSS.issuperset(LOSSES.others_in(text))
+            if word and is_whole_title and self._answers.get(word) != "in":
+                cause = Message(
+                    "the file is headed {text!r:.60}, but a delivery adds to the stock. If these "
+                    "goods went out, import the file as adjustments",
+                    text=text,
+                )
+                add = answer(Message("add these lines"), statuses={word + _SUFFIX: "in"})
+                return [Question("status", word, cause, (add,))]
+        return []
+
     @cached_property
     def _loss_in_titles(self) -> str:
         """The word for a loss that concerns every line, or else "".
 
         The rest of its title is left out, because that may change with each week.
         """
-        table = self._table
-        titles = [str(cell) for row in table.above for cell in row.cells]
-        for text in [*self._quantity_labels(), *titles, table.layout.sheet or ""]:
+        for text in [*self._quantity_labels(), *self._titles()]:
             if word := LOSSES.first_in(text):
                 return word
         return ""
+
+    def _titles(self) -> list[str]:
+        titles = [str(cell).strip() for row in self._table.above for cell in row.cells]
+        return [*titles, self._table.layout.sheet or ""]
 
     @cached_property
     def _states_directions(self) -> bool:

@@ -94,6 +94,10 @@ def _is_known_to_differ(column: ColumnSummary, file: FileSummary) -> bool:
         return True  # Nothing outranks the user's choice, and nothing is deducted from a level.
     if _reads_final_quantity(column, file) and column.subject != "recounted":
         return bool(column.subject) or mentions_stock(label) or mentions(label, "topic_plan")
+    if column.subject == "balance" and file.kind == "receive":
+        # `Remaining` may be the part of an order that is to follow, unless it exceeds the order.
+        numbers = column.first_numbers.items()
+        return any(number > file.first_quantities.get(row, number) for row, number in numbers)
     if column.subject == "balance":
         return file.wanted.subject != "stock" or not matches("quantity", column.quantity_heading)
     may_be_outstanding = column.subject == "shortfall" or mentions(label, "mark_not_arrived")

@@ -156,6 +156,8 @@ def _label_gives_direction(column: ColumnSummary, file: FileSummary) -> bool:
 
 def _has_unclear_kinds(column: ColumnSummary, file: FileSummary) -> bool:
     """Return whether a `Type` or `Status` has words that cannot be assumed to add stock."""
+    if words_for("mark_direction").matches(column.label) and not file.has_negatives:
+        return any(direction_of(word) != "in" for word in column.words)
     if column.subject == "marker":  # Two unknown words, such as `I` and `O`, may be in and out.
         return file.lacks_signs and len(column.words) == 2
     if column.subject not in ("kind", "status"):

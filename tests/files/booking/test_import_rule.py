@@ -194,6 +194,11 @@ def test_loose_units_of_a_json_object_without_packs_are_not_multiplied(run):
         ),
         ("adjust", "SKU,Qty,Note / CUP,3,stolen goods came back", "add", {"CUP": 53}),
         ("adjust", "Breakages week 12 / SKU,Qty / CUP,3 / Total,3", "subtract", {"CUP": 47}),
+        ("adjust", "Returns to supplier / SKU,Qty / CUP,3", "subtract", {"CUP": 47}),
+        ("adjust", "SKU,Qty,Reason / CUP,3,returned to supplier", "subtract", {"CUP": 47}),
+        ("receive", "Breakages week 12 / Kim / SKU,Qty / CUP,3", "add", {"CUP": 53}),
+        ("receive", "Returns to supplier / SKU,Qty / CUP,3", "add", {"CUP": 53}),
+        ("receive", "SKU,Qty,Remaining / CUP,10,4", "subtract it", {"CUP": 56}),
         ("adjust", "Schwund / SKU,Qty / CUP,3 / JUG,0", "subtract", {"CUP": 47}),
         (
             "adjust",
@@ -220,6 +225,9 @@ def test_truthful_answer_gives_the_right_stock_and_is_saved(run, kind, text, lab
         ("receive", "SKU,Qty,Note / CUP,3,invoice to follow / CUP,4,damaged box", 57),
         ("receive", "SKU,Qty,Deliver to / CUP,3,1 High Street / CUP,4,1 High Street", 57),
         ("receive", "SKU,Received,Shipped / CUP,7,8", 57),
+        ("receive", "SKU,Delivered,Remaining / CUP,7,2", 57),
+        ("receive", "SKU,Qty,Balance / CUP,7,57", 57),
+        ("receive", "Lost Valley Wines / Report breakages at once / SKU,Qty / CUP,7", 57),
         ("set", "SKU,Stock,Reserved,Available,Min / CUP,7,2,5,3", 7),
         ("adjust", "SKU,Qty,Reason / CUP,3,found", 53),
         ("adjust", "SKU,Qty,Reason / CUP,-3,broken / CUP,1,not broken after all", 48),
@@ -237,6 +245,8 @@ def test_ordinary_file_asks_nothing(run, kind, text, stock):
         ("receive", "Note", ("to follow", "fragile"), ("skip", "in"), {"JUG": 53}),
         ("receive", "", ("rest to follow", "fragile"), ("skip", "in"), {"JUG": 53}),
         ("adjust", "Way", ("O", "I"), ("out", "in"), {"CUP": 43, "JUG": 53}),
+        ("adjust", "Way", ("A", "A"), ("out", "out"), {"CUP": 43, "JUG": 47}),
+        ("receive", "Way", ("O", "I"), ("skip", "in"), {"JUG": 53}),
     ],
 )
 def test_words_beside_the_quantity_are_asked_about(run, kind, heading, values, meanings, stock):
