@@ -407,10 +407,12 @@ class History:
         remaining = 0
         if not self._may_correct(booking, key, after):
             possible = level.held - level.stock
+            # If the late sales in a count lack stock, the unit that would withdraw it stays.
+            possible = max(possible, min(wanted + 1, 0))
             remaining = wanted - possible
             after = self._partly_undone(key, event, possible)
-        # A dry run does not know the late movements that take effect if a stock list is undone.
-        releases = isinstance(event, Figure)
+        # A dry run does not know the corrections that a plain set has absorbed.
+        releases = isinstance(event, Figure) and level.has_absorbed(since=event.entered)
         for dry_run in [False] if releases else [True, False]:
             report = self.store.undo_import(booking.result.import_id, dry_run=dry_run)
             assert sum(line.quantity for line in report.changes) == after.stock - level.stock
@@ -426,5 +428,5 @@ class History:
     def _partly_undone(self, key: Key, event: Event, units: int) -> SignedLevel:
         if isinstance(event, Move):
             return self._after(key, Move(event.time, event.column, units, event.entered))
-        lower = Figure(event.time, event.quantity + units, is_count=False, entered=event.entered)
+        lower = Figure(event.time, event.quantity + units, is_count=True, entered=event.entered)
         return self.levels[key].changed([lower], [event])

@@ -110,7 +110,7 @@ def check_report_by_event(history, before: Moment, last: Moment):
         assert rows[key] == expected, key
 
 
-@pytest.mark.parametrize("seed", sweep(SEEDS, default=3))
+@pytest.mark.parametrize("seed", sweep(SEEDS, default=3, always=[7, 38]))
 def test_random_history_equals_the_signed_model(seed, tmp_path, monkeypatch):
     if seed % 2:  # An export of past stock either searches for each level, or reads the history.
         monkeypatch.setattr(stock, "SEARCH_COST", 0)
