@@ -17,6 +17,7 @@ from support.file_cluster import FileCluster, running
 from support.polling import eventually
 
 from distinv import (
+    AnswerNeeded,
     Cluster,
     InvalidRequest,
     InventoryClient,
@@ -104,6 +105,33 @@ async def test_till_can_undo_imported_sales_but_no_other_import(tmp_path: Path) 
         assert await seller.available("MUG") == 1
         await seller.undo_import(sale.import_id)
         assert await seller.available("MUG") == 3
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("rights", "kind", "stock"),
+    [("till", "orders", 7), (["read", "receive"], "receive", 13), ("warehouse", "receive", 13)],
+)
+async def test_limited_importer_can_answer_about_an_undated_list(tmp_path, rights, kind, stock):
+    shop, path = FileCluster(tmp_path, key=KEY, bind="127.0.0.1"), tmp_path / "file.csv"
+    credential = make_credential(KEY, make_claims("job", rights, locations=["main"]))
+    async with (
+        running(*[shop.server(number) for number in range(3)]),
+        shop.client("boss", key=KEY) as boss,
+        shop.client(None, key=write_credential(credential).encode()) as job,
+    ):
+        path.write_text("sku,location,on_hand\nMUG,main,10\nMUG,attic,4\n")
+        listed = await boss.import_file(path, kind="set")
+        path.write_text("reference,sku,quantity\n17,MUG,3\n")
+        options = {"kind": kind, "list_times": {listed.import_id: "entered"}}
+        with pytest.raises(AnswerNeeded) as asked:
+            await job.import_file(path, **options)
+        before, after, *_ = asked.value.questions[0].answers
+        if rights != "warehouse":
+            with pytest.raises(PermissionDenied, match="already includes"):
+                await job.import_file(path, **before.added_to(options))
+        await job.import_file(path, **after.added_to(options))
+        assert (await job.level("MUG")).on_hand == stock
 
 
 async def test_credential_cannot_use_another_name_or_run_a_server(tmp_path: Path) -> None:

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from pathlib import Path
 
+from distinv._util.messages import Message
 from distinv.api.backend import Backend
+from distinv.errors import Unavailable
 from distinv.files.booking.batches import BatchImport
 from distinv.files.booking.importing import MOVEMENT_KINDS, Import, RunOptions
 from distinv.files.orders.booking import OrderBooking
@@ -14,6 +17,11 @@ from distinv.files.timing.exported import skip_unedited_figures
 from distinv.files.timing.figures import check_figures
 from distinv.files.timing.moved import MovementCheck, begin_undated_sales
 from distinv.files.timing.overwrites import EarlierLists
+
+RECOUNT = Message(
+    "some of these goods were counted while the file was being booked, so their stock may be "
+    "wrong; count them again"
+)
 
 
 class TimeChecks:
@@ -28,6 +36,7 @@ class TimeChecks:
         self._booking = booking
         self._lists = EarlierLists(backend, table)
         self._booked = BookedSpans(backend, table)
+        self._movements: MovementCheck | None = None
         self._may_book = not job.is_stopped
         """If invalid lines stop the import, their errors come before any question."""
 
@@ -68,6 +77,7 @@ class TimeChecks:
                 await booking.find_sent_batches()
             check = MovementCheck(self._backend, self._table, booking.datable_movements, returns)
             await check.run(self._lists, happened=run.happened)
+            self._movements = check
         if isinstance(booking, OrderBooking):
             await booking.check_included(run)
 
@@ -75,3 +85,10 @@ class TimeChecks:
         """Book what the answers have said about earlier imports."""
         await self._lists.record()
         await self._booked.rebook()
+
+    async def needs_recount(self) -> bool:
+        """Return whether a count has arrived too late for a question, while rows were sent."""
+        with suppress(Unavailable):  # The file is booked, so the import must not fail any more.
+            if self._movements is not None:
+                return await self._movements.was_overtaken(self._job.tally.seq)
+        return False

@@ -130,17 +130,29 @@ class MovementCheck:
         self._spans = table.spans
         self._movements = movements
         self._counted_us: dict[LevelKey, int] = {}
+        self._booked_as_now: set[LevelKey] = set()
+        """The levels of the rows that have no time, or one that the servers do not believe yet."""
 
     async def run(self, lists: EarlierLists, *, happened: bool) -> None:
         """Raise AnswerNeeded, or InvalidRequest if no answer can make the stock right."""
         backend = self._backend
-        starts_us = await backend.run_blocking(self._earliest_starts)
+        starts_us = await backend.run_blocking(partial(self._earliest_starts, happened=happened))
         counts = await latest_counts(backend, sorted(starts_us)) | lists.counts
         await lists.ask(starts_us, counts)
         self._counted_us = {level: count.time_us for level, count in counts.items()}
         if counts:
             await backend.run_blocking(self._ask_about_columns)
-            await backend.run_blocking(partial(self._ask_about_spans, happened=happened))
+            await backend.run_blocking(partial(self._ask_about_spans, lists, happened=happened))
+
+    async def was_overtaken(self, last_seq: int) -> bool:
+        """Return whether a row may have been booked on top of a count that came after `run`."""
+        backend = self._backend
+        for level, count in (await latest_counts(backend, sorted(self._booked_as_now))).items():
+            # Each partition has its own seqs.
+            may_precede_row = backend.is_partitioned or count.applied_seq < last_seq
+            if may_precede_row and count.time_us > self._counted_us.get(level, 0):
+                return True
+        return False
 
     def _rows(
         self, own_span: Callable[[ImportRow], Span] | None = None
@@ -155,11 +167,15 @@ class MovementCheck:
                 if row.quantity:
                     yield row, shared if shared and is_blank else span
 
-    def _earliest_starts(self) -> dict[LevelKey, int]:
+    def _earliest_starts(self, *, happened: bool) -> dict[LevelKey, int]:
+        """Return the start of each level's earliest span, and collect `_booked_as_now`."""
+        believed_us = OPEN - 1 if happened else self._spans.now_us - BELIEVED_US
         starts_us: dict[LevelKey, int] = {}
         for row, span in chain(self._rows(), self._returns):
-            start_us = self._spans.narrowed(span).start_us
+            start_us, end_us, _ = self._spans.narrowed(span)
             level = key_of(row)
+            if end_us > believed_us:
+                self._booked_as_now.add(level)
             if start_us < starts_us.get(level, OPEN):
                 starts_us[level] = start_us
         return starts_us
@@ -215,7 +231,7 @@ class MovementCheck:
                 return True
         return False
 
-    def _ask_about_spans(self, *, happened: bool) -> None:
+    def _ask_about_spans(self, lists: EarlierLists, *, happened: bool) -> None:
         inside: defaultdict[str, dict[LevelKey, int]] = defaultdict(dict)
         spans: dict[str, Span] = {}
         recent_us = 0
@@ -228,6 +244,7 @@ class MovementCheck:
                 inside[span.name][key_of(row)] = counted_us
                 spans[span.name] = span
             elif span.end_us < counted_us:
+                lists.check_earlier_row(key_of(row))
                 recent_us = max(recent_us, self._spans.booking_time_us(written) or 0)
         if inside:
             raise asking(*[self._question(spans[name], inside[name]) for name in sorted(inside)])

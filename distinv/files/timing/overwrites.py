@@ -23,7 +23,7 @@ from distinv.api.history.counts import LatestCount, latest_counts
 from distinv.api.history.latest import entries_at, latest_entries
 from distinv.api.history.names import COUNT
 from distinv.api.history.reading import commands_since, latest_seq, reading_cost
-from distinv.errors import InvalidRequest, Unavailable, VersionMismatch
+from distinv.errors import InvalidRequest, PermissionDenied, Unavailable, VersionMismatch
 from distinv.files.booking.marks import read_mark
 from distinv.files.questions import answer, asking
 from distinv.files.reading.import_rows import ImportRow
@@ -135,9 +135,29 @@ class EarlierLists:
         entered = answer(label, list_times={overwrite.list_name: ENTERED})
         return Question(FIGURES_TIME, overwrite.list_name, text, (entered,))
 
+    def check_earlier_row(self, level: LevelKey) -> None:
+        """Raise PermissionDenied if a row precedes a count that this client cannot record."""
+        if level in self.counts and not self._may_count(level):
+            raise PermissionDenied(
+                Message(
+                    "nothing was booked, because a stock list already includes some of these "
+                    "goods. To record that, import the file once with the right 'count'"
+                )
+            )
+
+    def _may_count(self, level: LevelKey) -> bool:
+        claims = self._backend.claims
+        if claims is None:
+            return True
+        _, location = level
+        return claims.may("count") and (not claims.locations or location in claims.locations)
+
     async def record(self) -> None:
-        """Book the counts. They move no stock, because the overwrites have followed them."""
-        levels = list(self.counts)
+        """Book the counts. They move no stock, because the overwrites have followed them.
+
+        Later rows are right without a count, so a credential that cannot record it goes on.
+        """
+        levels = list(filter(self._may_count, self.counts))
         for start in range(0, len(levels), _COUNTS_PER_COMMAND):
             operations = []
             for sku, location in levels[start : start + _COUNTS_PER_COMMAND]:
