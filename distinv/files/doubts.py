@@ -20,17 +20,10 @@ POSSIBLE_BARCODES = "possible_barcodes"
 """The kind of doubt about barcodes that may be those of packs, or are for existing items."""
 ALREADY_IN_STOCK = "already_in_stock"
 """The kind of doubt about the lines of one file, of which a layout records nothing."""
-COUNTED_CANCELLATIONS = "counted_cancellations"
-"""The subject of such a doubt if this option answers it. Only an explicit answer is saved."""
 
 ABOUT_ITEMS = (UNUSED_NAMES, UNUSED_BARCODES, POSSIBLE_BARCODES)
 """The kinds of doubt that cannot change a quantity, so that they need no answer."""
 _NEW = "new."
-
-
-def offers_restocking(doubt: Question) -> bool:
-    """Return whether this is the doubt about cancelled units that a count may have left out."""
-    return doubt.kind == ALREADY_IN_STOCK and doubt.subject == COUNTED_CANCELLATIONS
 
 
 def is_remark(doubt: Question) -> bool:

@@ -28,14 +28,13 @@ from week.web_shop import (
     draw_web_shop,
 )
 
-from distinv import InventoryStore, calls
+from distinv import Answer, InventoryStore, Question, calls
 
 pytestmark = pytest.mark.slow
 
 SEED = 29
 """A week in which each cause occurs."""
 NIGHTS = [day + 23 * HOUR for day in DAYS]
-REMOVED = "a line was left out of the count, and then removed"
 CANCELLED = "an order arrived during the count, was left out, and was then cancelled"
 SHIPPED = "an order arrived during the count, and was shipped before its item was counted"
 
@@ -48,15 +47,15 @@ class Way(NamedTuple):
 
 RESTOCK = {"counted_cancellations": "restock"}
 WAYS = {
-    "order date": Way({"times": {"Created at": "use"}, **RESTOCK}, {REMOVED: 2, CANCELLED: 3}),
-    "shipping date": Way({"times": {"Fulfilled at": "use"}, **RESTOCK}, {REMOVED: 2}),
+    "order date": Way({"times": {"Created at": "use"}, **RESTOCK}, {CANCELLED: 3}),
+    "shipping date": Way({"times": {"Fulfilled at": "use"}, **RESTOCK}, {}),
     "as of now": Way(
         {
             "times": {"Created at": "ignore", "Fulfilled at": "ignore"},
             "occurred_at": "now",
             **RESTOCK,
         },
-        {REMOVED: 2, SHIPPED: 5},
+        {SHIPPED: 5},
     ),
     "shipped orders only": Way(
         {
@@ -79,11 +78,8 @@ def is_left_out(way: str, order: Order, line: Line, counted_at: datetime) -> boo
 def cause_of_loss(way: str, order: Order, line: Line, counted_at: datetime) -> str | None:
     """Return the reason why the stock lacks the units of a line, although the shelf has them."""
     arrived_during_count = COUNT_START < order.placed_at <= counted_at
-    if is_left_out(way, order, line, counted_at):
-        if line.is_removed:
-            return REMOVED  # The export does not say when the line was removed.
-        if order.is_cancelled and arrived_during_count:
-            return CANCELLED  # The import assumes that a count includes unbooked orders.
+    if order.is_cancelled and arrived_during_count and is_left_out(way, order, line, counted_at):
+        return CANCELLED  # The import assumes that a count includes unbooked orders.
     has_left = order.ships(line) and order.closed_at <= counted_at
     if way == "as of now" and arrived_during_count and has_left:
         return SHIPPED  # Without a date, the next import subtracts the goods again.
@@ -105,7 +101,23 @@ class WebShop(InventoryStore):
         self._export.write_text(self._week.export(now))
         options = WAYS[self._way].options
         report = self.import_file(self._export, kind="orders", happened=True, **options)
+        for question in report.questions:
+            options = self._true_answer(question).added_to(options)
+        if report.questions:
+            report = self.import_file(self._export, kind="orders", happened=True, **options)
         assert report.errors == ()
+
+    def _true_answer(self, question: Question) -> Answer:
+        """Only the goods of an order that was open at the count were left out."""
+        assert question.kind == "count_included"
+        name = question.subject.removeprefix("return:")
+        left_out, included = question.answers
+        for sku, counted_at in self._week.counted_at.items():
+            for order, line in self._week.lines_of(sku):
+                is_meant = order.name == name and repr(sku) in question.text
+                if is_meant and is_left_out(self._way, order, line, counted_at):
+                    return left_out
+        return included
 
     def count_by_the_rule(self) -> None:
         stocktake = self.open_count()

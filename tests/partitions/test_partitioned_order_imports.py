@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from datetime import UTC, datetime, timedelta
 from functools import partial
 from pathlib import Path
 
@@ -99,7 +100,7 @@ async def test_lines_that_may_be_in_the_stock_are_asked_about(tmp_path: Path) ->
         path = tmp_path / "a.csv"
         headings = "reference,sku,quantity,returned_quantity,occurred_at"
         path.write_text(f"{headings}\n1,{A},1,,2020-01-01T00:00Z\n1,{B},2,1,\n")
-        options = {}
+        options = {"came_back": {f"1: {B}": "yes"}}  # The opening stock was received by hand.
         for kind, side in ("figures_time", 0), ("moved", 1):
             with pytest.raises(AnswerNeeded) as asked:
                 await shop.import_file(path, kind="orders", **options)
@@ -111,12 +112,30 @@ async def test_lines_that_may_be_in_the_stock_are_asked_about(tmp_path: Path) ->
 
 
 @pytest.mark.slow
-async def test_restocking_is_neither_offered_nor_accepted(tmp_path: Path) -> None:
+@pytest.mark.parametrize(("truth", "is_put_back"), [(0, True), (1, False)])
+async def test_cancellation_after_a_count_is_asked_about_per_order(tmp_path, truth, is_put_back):
     async with stocked() as (shop, _):
-        await shop.import_file(export(tmp_path / "a.csv"), kind="orders")
+        sold_at = datetime.now(UTC) - timedelta(hours=1)
+        await shop.import_file(export(tmp_path / "a.csv"), kind="orders", occurred_at=sold_at)
         await shop.set_on_hand(A, 5, force=True, reason="count")
         path = export(tmp_path / "a.csv", "cancelled")
         with pytest.raises(InvalidRequest, match="cannot restock"):
             await shop.import_file(path, kind="orders", counted_cancellations="restock")
-        (doubt,) = (await shop.import_file(path, kind="orders")).doubts
-        assert [answer.options for answer in doubt.answers] == [{}]
+        (question,) = (await shop.import_file(path, kind="orders")).questions
+        # The opening stock was received by hand, and is dated after the sale.
+        not_by_hand = {"came_back": {f"1: {sku}": "yes" for sku in ORDER}}
+        for options in question.answers[truth].added_to(not_by_hand), {}:
+            assert (await shop.import_file(path, kind="orders", **options)).errors == ()
+            assert await shop.available(A) == 5 + is_put_back * ORDER[A]
+
+
+@pytest.mark.slow
+async def test_goods_that_were_put_back_by_hand_are_recorded_once(tmp_path: Path) -> None:
+    async with stocked() as (shop, _):
+        await shop.import_file(export(tmp_path / "a.csv"), kind="orders")
+        await shop.receive({A: ORDER[A]})
+        path = export(tmp_path / "a.csv", "returned")
+        (question,) = (await shop.import_file(path, kind="orders")).questions
+        for options in question.answers[1].options, {}:
+            assert (await shop.import_file(path, kind="orders", **options)).errors == ()
+            assert await stock(shop) == UNSOLD

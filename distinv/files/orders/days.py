@@ -46,6 +46,11 @@ def date_in(day: str) -> str:
     return _TIME.sub("", day.partition("; ")[0])
 
 
+def statuses_in(day: str) -> str:
+    """Return the words of the statuses in a `day`."""
+    return day.partition("; ")[2]
+
+
 @lru_cache(256)
 def _day_with_statuses(day: str, statuses: str) -> str:
     """Do the work of `day_of`. It is cached, because many orders have the same day."""
@@ -60,8 +65,8 @@ def may_be_same_order(day: str, other_day: str, *, is_fixed: bool) -> bool:
 
     `is_fixed` means that the file's dates do not change with the status.
     """
-    date, statuses = date_in(day), day.partition("; ")[2]
-    other_date, other_statuses = date_in(other_day), other_day.partition("; ")[2]
+    date, statuses = date_in(day), statuses_in(day)
+    other_date, other_statuses = date_in(other_day), statuses_in(other_day)
     if statuses != other_statuses and not is_fixed:  # The date may be that of the latest status.
         return True
     if _format_of(date) == _format_of(other_date):

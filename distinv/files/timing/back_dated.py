@@ -140,5 +140,10 @@ class BookedSpans:
             await backend.send(call, None)
 
 
+def is_rebooking(entry: LedgerEntry) -> bool:
+    """Return whether an adjustment only carries booked units to the other side of a count."""
+    return (entry.reference or "").startswith(_REFERENCE)
+
+
 def _count_times(rows: Iterable[ImportRow]) -> dict[LevelKey, int]:
     return {key_of(row): time_us for row in rows if (time_us := row.about.occurred_at_us)}

@@ -79,7 +79,7 @@ class TimeChecks:
             await check.run(self._lists, happened=run.happened)
             self._movements = check
         if isinstance(booking, OrderBooking):
-            await booking.check_included(run)
+            await booking.check_included()
 
     async def before_sending(self) -> None:
         """Book what the answers have said about earlier imports."""

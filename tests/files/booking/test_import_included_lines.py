@@ -65,27 +65,26 @@ def test_old_returns_in_a_first_export_share_one_question(shop, doubt):
     assert shop.mugs == 18
 
 
-@pytest.mark.parametrize("counted", [17, 20])
-@pytest.mark.parametrize("line", ["1,MUG,3,,cancelled", "1,MUG,3,2,paid", "1,MUG,1,,paid"])
-def test_cancellation_after_a_count_is_booked_with_a_doubt(shop, doubt, line, counted):
-    doubt(ORDERS, "1,MUG,3,,paid")
-    shop.at(10).count_mugs(counted)
-    shop.at(12)
-    lines = "reference,sku,quantity,cancelled_quantity,status", line
-    assert "too low" in doubt(*lines, changed_orders="update", dry_run=True)
-    assert "('MUG' in line 2)" in doubt(*lines, changed_orders="update")
-    assert not doubt(*lines, changed_orders="update")
-    assert shop.mugs == counted
-
-
-def test_cancellation_during_a_stocktake_is_booked_with_a_doubt(shop, doubt):
+@pytest.mark.parametrize("is_open", [False, True])
+@pytest.mark.parametrize("is_left_out", [False, True])
+@pytest.mark.parametrize(
+    ("line", "back"), [("1,MUG,3,,cancelled", 3), ("1,MUG,3,2,paid", 2), ("1,MUG,1,,paid", 2)]
+)
+def test_cancellation_after_a_count_asks(shop, doubt, tmp_path, line, back, is_left_out, is_open):
     doubt(ORDERS, "1,MUG,3,,paid")
     count = shop.at(10).open_count()
-    shop.record_count(count, {"MUG": 17})
-    shop.at(12)
-    assert "too low" in doubt(ORDERS, "1,MUG,3,,cancelled")
-    shop.apply_count(count)
-    assert shop.mugs == 17
+    shop.record_count(count, {"MUG": 17 if is_left_out else 17 + back})
+    if not is_open:
+        shop.apply_count(count)
+    lines = "reference,sku,quantity,cancelled_quantity,status", line
+    path = write_lines(tmp_path, *lines)
+    (question,) = shop.at(12).import_file(path, kind="orders", changed_orders="update").questions
+    truth = question.answers[0 if is_left_out else 1]
+    assert not doubt(*lines, changed_orders="update", **truth.options)
+    assert not doubt(*lines, changed_orders="update")
+    if is_open:
+        shop.apply_count(count)
+    assert shop.mugs == 17 + back
 
 
 def test_cancellation_and_return_of_a_later_sale_cause_no_doubt(shop, doubt):

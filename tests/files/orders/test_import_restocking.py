@@ -7,7 +7,6 @@ from support.dated_shop import DatedShop, hour
 from support.files.text_imports import write_lines
 
 from distinv import Layout
-from distinv.files.reviewing.review import confirmed
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("current_files")]
 
@@ -26,11 +25,11 @@ def shop():
 def load(shop, tmp_path):
     """A function that imports, at some hour, the state of an order that was placed at 8:00."""
 
-    def load(at, cells, more="cancelled_at", **options):
+    def load(at, cells, more="cancelled_at", asks=False, **options):
         headings = f"reference,occurred_at,note,sku,quantity,cancelled_quantity,status,{more}"
         path = write_lines(tmp_path, headings, f"1,{hour(8)},export {at},MUG,{cells}")
         report = shop.at(at).import_file(path, kind="orders", changed_orders="update", **options)
-        assert report.errors == ()
+        assert bool(report.errors) == asks
         return report
 
     return load
@@ -49,8 +48,8 @@ def left_out(shop, load):
     [(CANCELLED, 3), ("0,,cancelled,", 3), ("3,2,paid,", 2), ("1,,paid,", 2), ("3,,voided,yes", 3)],
 )
 def test_first_answer_restocks_once(shop, load, left_out, tmp_path, cells, back):
-    (doubt,) = load(11, cells, dry_run=True).doubts
-    assert doubt.answers[0].options == RESTOCK
+    (question,) = load(11, cells, asks=True).questions
+    assert question.answers[0].options == RESTOCK
     preview = load(11, cells, dry_run=True, **RESTOCK)
     assert list(preview.totals["main"].values()) == [back]
     assert load(11, cells, **RESTOCK).doubts == ()
@@ -61,10 +60,11 @@ def test_first_answer_restocks_once(shop, load, left_out, tmp_path, cells, back)
     assert (row["sold"], row["returned"], row["count_difference"]) == (str(3 - back), "0", "0")
 
 
-def test_last_answer_adds_nothing_and_is_not_saved_by_a_confirmation(shop, load, left_out):
-    preview = load(11, CANCELLED, dry_run=True)
-    assert confirmed(preview).layout.counted_cancellations is None
-    assert load(11, CANCELLED, **preview.doubts[0].answers[-1].options).doubts == ()
+def test_last_answer_adds_nothing_and_is_saved(shop, load, left_out):
+    asked = load(11, CANCELLED, asks=True)
+    assert asked.layout.counted_cancellations is None
+    report = load(11, CANCELLED, **asked.questions[0].answers[-1].options)
+    assert report.layout.counted_cancellations == "ignore"
     assert shop.mugs == 17
 
 
@@ -84,7 +84,7 @@ def test_layout_keeps_restocking(shop, load, left_out):
 
 @pytest.mark.parametrize("cells", ["3,,voided,", "0,,Void,no"])
 def test_void_is_not_restocked(shop, load, left_out, cells):
-    assert [len(each.answers) for each in load(11, cells, dry_run=True).doubts] == [1]
+    assert load(11, cells, dry_run=True).doubts == ()
     load(11, cells, **RESTOCK)
     assert shop.mugs == 17
 
@@ -99,14 +99,14 @@ def test_order_that_was_imported_after_the_count_is_not_restocked(shop, load, op
 
 @pytest.mark.parametrize("options", [{}, RESTOCK])
 @pytest.mark.parametrize("cancelled_at", [hour(9.5), "02.03.2026 09:30", "Mar 2 2026 9:30 am"])
-def test_order_that_was_cancelled_before_the_count_is_not_restocked(
-    shop, load, cancelled_at, options
+@pytest.mark.parametrize(("counted", "truth"), [(17, 0), (20, 1)])
+def test_order_that_was_cancelled_before_the_count_has_its_own_question(
+    shop, load, cancelled_at, options, counted, truth
 ):
     load(9, PAID)
-    shop.at(10).count_mugs(20)
-    (doubt,) = load(11, f"{CANCELLED}{cancelled_at}", **options).doubts
-    assert "If that count left them out, the stock is too low" in doubt.text
-    assert len(doubt.answers) == 1
+    shop.at(10).count_mugs(counted)
+    (question,) = load(11, f"{CANCELLED}{cancelled_at}", asks=True, **options).questions
+    load(11, f"{CANCELLED}{cancelled_at}", **options, **question.answers[truth].options)
     assert load(12, f"{CANCELLED}{cancelled_at}", **options).doubts == ()
     assert shop.mugs == 20
     load(13, PAID, **RESTOCK)
@@ -122,7 +122,7 @@ def test_restocking_says_that_it_assumes_a_cancellation_after_the_count(
     for dry_run in True, False:
         report = load(11, f"{CANCELLED}{cancelled_at}", dry_run=dry_run, **RESTOCK)
         (note,) = [note for note in report.notes if "before that count" in note]
-        assert "'MUG' in line 2" in note
+        assert "'MUG'" in note
     assert shop.mugs == 20
 
 
@@ -173,7 +173,7 @@ def test_restocking_can_be_undone_and_repeated(shop, load, left_out, is_recounte
 
 @pytest.mark.parametrize("undone", ["sale", "cancellation"])
 def test_order_is_restocked_after_an_undo(shop, load, left_out, undone):
-    report = left_out if undone == "sale" else load(11, CANCELLED)
+    report = left_out if undone == "sale" else load(11, CANCELLED, counted_cancellations="ignore")
     shop.at(12).undo_import(report.import_id)
     load(13, PAID, **RESTOCK)
     load(14, CANCELLED, **RESTOCK)
@@ -226,6 +226,6 @@ def test_option_is_offered_for_units_that_are_added_after_a_count(shop, load, ce
     load(9, PAID)
     load(10, cells)
     shop.at(11).count_mugs(counted)
-    (doubt,) = load(12, PAID, dry_run=True).doubts
-    assert load(12, PAID, **doubt.answers[0].options).doubts == ()
+    (question,) = load(12, PAID, asks=True).questions
+    assert load(12, PAID, **question.answers[0].options).doubts == ()
     assert shop.mugs == 17

@@ -10,7 +10,7 @@ import pytest
 from support.files.order_imports import PLAIN, OrderImportStore, counts
 from support.overwrites import send_overwrite
 
-from distinv import ImportReport, StatusCount
+from distinv import StatusCount
 
 pytestmark = pytest.mark.slow
 
@@ -40,10 +40,6 @@ def count(shop: OrderImportStore, **units: int) -> None:
     for sku, on_hand in units.items():
         shop.set_on_hand(sku, on_hand, force=True, reason="count")
     shop.wait(3_600)
-
-
-def warnings_of(report: ImportReport) -> list[str]:
-    return [doubt.text for doubt in report.doubts if "after they were shipped" in doubt.text]
 
 
 # --- removed lines ----------------------------------------------------------------------------
@@ -96,24 +92,25 @@ def test_booked_removed_line_is_put_back_once(
 
 
 @pytest.mark.parametrize("options", [{}, RESTOCK])
-def test_removed_line_adds_nothing_to_a_count(
-    shop: OrderImportStore, options: dict[str, Any]
-) -> None:
+@pytest.mark.parametrize(("counted", "truth"), [(98, 0), (100, 1)])
+def test_removed_line_asks_whether_a_count_has_its_goods(shop, options, counted, truth):
     shop.load(SHOPIFY, WAITING)
-    count(shop, A=100)
-    (doubt,) = shop.load(SHOPIFY, WITHOUT_A, **options).doubts
-    assert "'A' in line 2" in doubt.text
-    assert [answer.options for answer in doubt.answers] == [{}]
+    count(shop, A=counted)
+    (question,) = shop.load(SHOPIFY, WITHOUT_A, **options).questions
+    shop.load(SHOPIFY, WITHOUT_A, **options, **question.answers[truth].options)
+    assert shop.load(SHOPIFY, WITHOUT_A, **options).errors == ()
     assert shop.sold() == [0, 3, 0]
 
 
 @pytest.mark.parametrize("options", [{}, RESTOCK])
-def test_removed_line_adds_nothing_to_a_later_stock_list(shop, options):
+@pytest.mark.parametrize(("listed", "truth"), [(98, 0), (100, 1)])
+def test_removed_line_asks_whether_a_stock_list_has_its_goods(shop, options, listed, truth):
     shop.load(SHOPIFY, WAITING)
     shop.wait(3_600)
-    send_overwrite(shop, "A", 100)
-    report = shop.load(SHOPIFY, WITHOUT_A, **options)
-    assert any("a stock list has followed" in note for note in report.notes)
+    send_overwrite(shop, "A", listed)
+    (question,) = shop.load(SHOPIFY, WITHOUT_A, **options).questions
+    shop.load(SHOPIFY, WITHOUT_A, **options, **question.answers[truth].options)
+    assert shop.load(SHOPIFY, WITHOUT_A, **options).errors == ()
     assert shop.sold() == [0, 3, 0]
 
 
@@ -129,18 +126,17 @@ def test_pending_line_is_sold_and_doubted_if_its_need_for_shipping_is_unclear(sh
 
 @pytest.mark.parametrize("is_booked", [True, False])
 @pytest.mark.parametrize("options", [{}, RESTOCK])
-def test_shipped_cancellation_is_doubted_once_and_a_count_settles_it(
-    shop: OrderImportStore, options: dict[str, Any], is_booked: bool
-) -> None:
+@pytest.mark.parametrize(("truth", "sold"), [(0, [0, 0, 0]), (1, [2, 3, 0])], ids=["back", "lost"])
+def test_shipped_cancellation_is_asked_about_once(shop, options, is_booked, truth, sold):
     if is_booked:
         shop.load(SHOPIFY, SHIPPED)
+    before = shop.sold()
     rows = f"{cancelled(SHIPPED)} #2,refunded,unfulfilled,{TIME},1,C,true,pending"
-    (text,) = warnings_of(shop.load(SHOPIFY, rows, **options))
-    assert "not sold: '#1'. " in text
-    assert text.endswith("count these items after the import: 'A', 'B'")
-    count(shop, A=98, B=97)
-    assert shop.load(SHOPIFY, rows, **options).doubts == ()
-    assert shop.sold() == [2, 3, 0]
+    (question,) = shop.load(SHOPIFY, rows, **options).questions
+    assert (question.kind, question.subject, shop.sold()) == ("came_back", "#1", before)
+    for answers in question.answers[truth].options, {}:
+        report = shop.load(SHOPIFY, rows, **options, **answers)
+        assert (report.errors, report.doubts, shop.sold()) == ((), (), sold)
 
 
 @pytest.mark.parametrize(
@@ -149,7 +145,7 @@ def test_shipped_cancellation_is_doubted_once_and_a_count_settles_it(
         (SHOPIFY, cancelled(WITHOUT_A), "'B'"),
         (SHOPIFY, f"#1,paid,partial,{TIME},2,A,true,fulfilled #1,,,,3,B,true,pending", "'A'"),
         (SHOPIFY, SHIPPED.replace("paid", "voided"), "'A', 'B'"),
-        (f"{PLAIN},status,cancelled", "#1,A,0,shipped,yes #1,B,3,shipped,yes", "'B', 'A'"),
+        (f"{PLAIN},status,cancelled", "#1,A,0,shipped,yes #1,B,3,shipped,yes", "'A', 'B'"),
         (SHOPIFY, cancelled(WAITING), None),
         (SHOPIFY, cancelled(SHIPPED).replace("paid,fulfilled", "refunded,restocked"), None),
         (SHOPIFY, WITHOUT_A, None),
@@ -161,6 +157,6 @@ def test_shipped_cancellation_names_only_goods_that_have_left(
 ) -> None:
     shop.load(PLAIN, "#1,A,2 #1,B,3")
     report = shop.load(headings, rows)
-    assert report.errors == ()
-    named = [text.rpartition(": ")[2] for text in warnings_of(report)]
-    assert named == ([skus] if skus else [])
+    assert bool(report.errors) == bool(skus)
+    named = [question.text.rpartition(" (")[2] for question in report.questions]
+    assert named == ([f"{skus})"] if skus else [])

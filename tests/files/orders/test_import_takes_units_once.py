@@ -18,7 +18,7 @@ def test_two_lines_take_their_units_from_different_parcels(tmp_path, headings, r
         shop.fulfill(order, {"A": 1})
         shop.fulfill(order, {"A": 1})
 
-        report = shop.load(headings, rows)
+        report = shop.load(headings, rows, came_back={"1": "yes"})
 
         assert report.errors == ()
         assert shop.sold() == [0, 0, 0]

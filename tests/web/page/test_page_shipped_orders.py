@@ -49,17 +49,19 @@ async def preview(tab, file):
     return await tab.form("upload").submit(tab, file, kind="orders")
 
 
-async def test_page_warns_of_each_shipped_order_that_is_cancelled(client, tab):
+async def test_page_asks_about_each_shipped_order_that_is_cancelled(client, tab):
     rows = [f"#{number},paid,fulfilled,{ago(2)},{ago(3)},3,MUG,fulfilled," for number in (1, 2)]
     await preview(tab, SHOPIFY + "\n".join(rows))
     await tab.press(BOOK)
-    for number in 1, 2:  # Booking the first cancellation must not silence the second.
+    for number, truth in (1, "they are not back"), (2, "as returned"):
         rows[number - 1] += str(ago(1))
         text = await preview(tab, SHOPIFY + "\n".join(rows))
-        assert f"after they were shipped, and are treated as not sold: '#{number}'." in text
-        assert "count these items after the import: 'MUG'" in text
+        assert text.count("Did this cancelled parcel come back?") == 1
+        assert f"Order '#{number}' was cancelled after it was shipped" in text
+        assert BOOK not in text
+        await tab.press("Update the preview", **tab.choice(truth))
         await tab.press(BOOK)
-        assert await client.available("MUG") == 24 + 3 * number
+    assert await client.available("MUG") == 27
 
 
 async def test_question_says_how_to_choose_among_columns(tab):

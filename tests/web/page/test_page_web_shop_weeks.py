@@ -21,8 +21,13 @@ pytestmark = [pytest.mark.anyio, pytest.mark.slow, pytest.mark.usefixtures("curr
 SKUS = "MUG", "VASE", "PLATE", "00417", "JUG"
 FRONT, BACK = "High Street", "back"
 ANSWERS = {
-    "Shopify": ("Fulfilled at", "as of now", "Put the units back"),
-    "WooCommerce": ("at these times", "Treat them as sold", "Put the units back"),
+    "Shopify": ("Fulfilled at", "as of now", "Put the units back", "stock lacks them"),
+    "WooCommerce": (
+        "at these times",
+        "Treat them as sold",
+        "Put the units back",
+        "stock lacks them",
+    ),
 }
 """Words of the answers that the guide tells the owner to choose."""
 

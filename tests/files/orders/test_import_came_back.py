@@ -1,0 +1,171 @@
+"""Parcels that are cancelled after they left, and goods that somebody has put back by hand."""
+
+import pytest
+from support.dated_shop import DatedShop, hour
+from support.files.text_imports import write_lines
+
+from distinv import AnswerNeeded, InvalidRequest
+
+pytestmark = pytest.mark.slow
+
+HEADINGS = "reference,Order date,sku,quantity,returned_quantity,status"
+ORDER = f"1,{hour(8):%Y-%m-%d %H:%M}"
+COMPLETED = f"{ORDER},MUG,3,,completed"
+CANCELLED = f"{ORDER},MUG,3,,cancelled"
+RETURNED = f"{ORDER},MUG,3,,returned"
+RETURNS = [RETURNED, f"{ORDER},MUG,3,3,completed", f"1-R,{hour(11):%Y-%m-%d %H:%M},MUG,-3,,"]
+
+
+@pytest.fixture
+def shop():
+    with DatedShop() as shop:
+        yield shop.at(9)
+
+
+@pytest.fixture
+def load(shop, tmp_path):
+    """A function that imports lines. Each question must have exactly one of the given answers."""
+
+    def load(*lines, answers=(), **options):
+        path = write_lines(tmp_path, HEADINGS, *lines)
+        options["times"] = {"Order date": "use"}
+        for words in answers:
+            before = shop.mugs
+            try:
+                (question,) = shop.import_file(path, kind="orders", **options).questions
+            except AnswerNeeded as error:
+                (question,) = error.questions
+            assert shop.mugs == before
+            (chosen,) = [each for each in question.answers if words in each.label]
+            options = chosen.added_to(options)
+        before = shop.mugs
+        preview = shop.import_file(path, kind="orders", dry_run=True, **options)
+        report = shop.import_file(path, kind="orders", **options)
+        assert (report.errors, report.doubts) == ((), ())
+        if len(lines) == 1:
+            assert sum(preview.totals.get("main", {}).values()) == shop.mugs - before
+        return report
+
+    return load
+
+
+@pytest.mark.parametrize(("truth", "mugs"), [("as returned", 20), ("not back", 17)])
+def test_completed_order_that_is_cancelled_asks_once(shop, load, truth, mugs):
+    load(COMPLETED)
+    shop.at(12)
+    assert load(CANCELLED, answers=[truth]).applied == 1
+    for line in CANCELLED, COMPLETED:
+        assert load(line).applied == 0
+        assert shop.mugs == mugs
+
+
+@pytest.mark.parametrize(("counted", "side"), [(20, "them before"), (17, "them after")])
+def test_parcel_that_came_back_is_placed_on_its_side_of_a_count(shop, load, counted, side):
+    load(COMPLETED)
+    shop.at(10).count_mugs(counted)
+    shop.at(12)
+    load(CANCELLED, answers=["as returned", side])
+    assert shop.mugs == 20
+
+
+def test_lost_parcel_needs_no_time(shop, load):
+    load(COMPLETED)
+    shop.at(10).count_mugs(17)
+    shop.at(12)
+    load(CANCELLED, answers=["not back"])
+    assert shop.mugs == 17
+
+
+@pytest.mark.parametrize(("counted", "side"), [(20, "them before"), (17, "them after")])
+def test_order_that_is_first_seen_as_returned_asks_about_a_count(shop, load, counted, side):
+    shop.at(10).count_mugs(counted)
+    shop.at(12)
+    load(RETURNED, answers=[side])
+    load(RETURNED)
+    assert shop.mugs == 20
+
+
+def test_order_that_was_returned_before_any_count_is_not_asked_about_later(shop, load):
+    load(RETURNED)
+    shop.at(10).count_mugs(20)
+    shop.at(12)
+    load(RETURNED)
+    assert shop.mugs == 20
+
+
+@pytest.mark.parametrize("line", RETURNS)
+@pytest.mark.parametrize("method", ["receive", "adjust"])
+@pytest.mark.parametrize(("truth", "mugs"), [("stock has them", 20), ("stock lacks them", 23)])
+def test_return_after_an_entry_by_hand_asks_once(shop, load, line, method, truth, mugs):
+    load(COMPLETED)
+    getattr(shop.at(11), method)({"MUG": 3})
+    shop.at(12)
+    assert load(line, answers=[truth]).applied == 1
+    assert load(line).applied == 0
+    assert shop.mugs == mugs
+
+
+@pytest.mark.parametrize("line", RETURNS[:2])
+def test_return_that_was_put_back_before_its_sale_was_imported(shop, load, line):
+    shop.at(11).receive({"MUG": 3})
+    shop.at(12)
+    load(line, answers=["stock has them"])
+    load(line)
+    assert shop.mugs == 20
+
+
+def test_cancelled_parcel_that_was_put_back_by_hand(shop, load):
+    load(COMPLETED)
+    shop.at(11).receive({"MUG": 3})
+    shop.at(12)
+    load(CANCELLED, answers=["as returned", "stock has them"])
+    assert shop.mugs == 20
+
+
+@pytest.mark.parametrize("status", ["returned", "voided"])
+def test_each_item_that_may_be_put_back_has_its_own_answer(shop, load, status):
+    shop.put_item("CUP")
+    shop.receive({"CUP": 5}, occurred_at=hour(0))
+    load(COMPLETED, f"{ORDER},CUP,1,,completed")
+    shop.at(11).receive({"MUG": 3, "CUP": 10})
+    shop.at(12)
+    lines = f"{ORDER},MUG,3,,{status}", f"{ORDER},CUP,1,,{status}"
+    load(*lines, answers=["stock lacks them", "stock has them"])
+    assert (shop.mugs, shop.level("CUP").on_hand) == (20, 15)
+
+
+def test_running_total_adds_only_the_units_after_those_put_back_by_hand(shop, load):
+    load(COMPLETED)
+    shop.at(11).receive({"MUG": 1})
+    shop.at(12)
+    load(f"{ORDER},MUG,3,1,completed", answers=["stock has them"])
+    load(f"{ORDER},MUG,3,3,completed", answers=["stock lacks them"])
+    assert shop.mugs == 20
+
+
+@pytest.mark.parametrize("line", [CANCELLED, RETURNS[2]])
+@pytest.mark.parametrize("second", ["yes", "booked"])
+def test_undo_withdraws_an_answer_that_added_nothing(shop, load, line, second):
+    load(COMPLETED)
+    reference = line.partition(",")[0]
+    shop.at(12).undo_import(load(line, came_back={reference: "booked"}).import_id)
+    assert shop.mugs == 17
+    assert load(line, came_back={reference: second}).applied == 1
+    assert load(line).applied == 0
+    assert shop.mugs == (20 if second == "yes" else 17)
+
+
+def test_other_entries_cause_no_question(shop, load, tmp_path):
+    shop.receive({"MUG": 1}, occurred_at=hour(7))
+    load(COMPLETED)
+    shop.at(10).adjust({"MUG": -1})
+    shop.import_file(write_lines(tmp_path, "sku,quantity", "MUG,10"), kind="receive")
+    shop.receive({"MUG": 1}, reason="returned", reference="1")
+    shop.at(12)
+    load(RETURNED)
+    assert shop.mugs == 30
+
+
+def test_invalid_answer_is_rejected(load):
+    with pytest.raises(InvalidRequest, match="yes, no or booked"):
+        load(COMPLETED, came_back={"1": "maybe"})
