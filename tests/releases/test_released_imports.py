@@ -15,6 +15,7 @@ pytestmark = pytest.mark.slow
 
 START_US = int(datetime(2027, 1, 4, 20, tzinfo=UTC).timestamp()) * 10**6
 HOUR_US = 3_600 * 10**6
+EXPIRY_HOURS = 200
 SALES = {"kind": "orders", "unnumbered_sales": True}
 OLD_IMPORT = """
 import ast, os, sys
@@ -30,6 +31,16 @@ with InventoryStore(os.path.join(folder, "shop.db"), clock=lambda: now_us) as st
     store.receive({"A": 100, "B": 100})
     assert store.import_file(os.path.join(folder, "file.csv"), **options).applied
 """
+OLD_COMMAND = """
+import sys
+from distinv import InventoryStore
+
+now_us = int(sys.argv[2])
+with InventoryStore(sys.argv[1], clock=lambda: now_us) as store:
+    while now_us < int(sys.argv[3]):
+        now_us += 12 * 3_600 * 10**6
+        store.put_item("OTHER", name=str(now_us))
+"""
 
 
 class Shop:
@@ -43,6 +54,12 @@ class Shop:
         self._file.write_text(text)
         arguments = repr((str(self._folder), START_US, options, batches))
         subprocess.run([sys.executable, "-c", OLD_IMPORT, arguments], cwd=self._release, check=True)
+
+    def let_keys_expire(self):
+        """Keep release 1.1 running for over a week."""
+        arguments = self._folder / "shop.db", START_US, START_US + EXPIRY_HOURS * HOUR_US
+        command = [sys.executable, "-c", OLD_COMMAND, *map(str, arguments)]
+        subprocess.run(command, cwd=self._release, check=True)
 
     def import_after(self, hours, text, label="", **options):
         """Return the stock after an import, which asks exactly if `label` begins an answer."""
@@ -75,12 +92,28 @@ def test_finished_delivery_is_a_retry_at_first_and_a_question_later(shop, note):
     assert shop.import_after(901, text, kind="receive") == [110, 109]
 
 
-@pytest.mark.parametrize(("import_id", "hours"), [(None, 20), (None, 900), ("monday", 20)])
+@pytest.mark.parametrize("note", ["", "pallet"])
+@pytest.mark.parametrize(
+    ("quantity", "label", "stock"), [(5, "skip", 105), (5, "book them", 110), (6, "", 111)]
+)
+def test_expired_id_is_asked_about_unless_it_has_other_rows(shop, note, quantity, label, stock):
+    text = f"sku,quantity,note\nA,{{}},{note}\n"
+    options = {"kind": "receive", "import_id": "weekly"}
+    shop.import_with_release(text.format(5), **options)
+    shop.let_keys_expire()
+    assert shop.import_after(900, text.format(quantity), label, **options) == [stock, 100]
+
+
+@pytest.mark.every_case
+@pytest.mark.parametrize("import_id", [None, "monday"])
+@pytest.mark.parametrize("hours", [20, 900])
 @pytest.mark.parametrize("cells", [",", "DN-7,", ",pallet"])
 def test_interrupted_delivery_is_resumed(shop, import_id, hours, cells):
     text = "sku,quantity,reference,note\n" + f"A,1,{cells}\n" * 500 + f"B,1,{cells}\n" * 100
     shop.import_with_release(text, batches=1, kind="receive", import_id=import_id)
     options = {"kind": "receive", "import_id": import_id}
+    if hours > EXPIRY_HOURS:
+        shop.let_keys_expire()
     assert shop.import_after(hours, text, **options) == [600, 200]
     assert shop.import_after(hours + 1, text, repeated_file="skip", **options) == [600, 200]
 

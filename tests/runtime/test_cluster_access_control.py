@@ -134,6 +134,22 @@ async def test_limited_importer_can_answer_about_an_undated_list(tmp_path, right
         assert (await job.level("MUG")).on_hand == stock
 
 
+@pytest.mark.slow
+async def test_receiver_can_import_a_file_whose_first_batch_is_booked(tmp_path: Path) -> None:
+    shop, path = FileCluster(tmp_path, key=KEY, bind="127.0.0.1"), tmp_path / "file.csv"
+    credential = make_credential(KEY, make_claims("job", ["read", "receive"]))
+    async with (
+        running(*[shop.server(number) for number in range(3)]),
+        shop.client("boss", key=KEY) as boss,
+        shop.client(None, key=write_credential(credential).encode()) as job,
+    ):
+        await boss.put_item("MUG")
+        for more, stock in ("", 500), ("8,MUG,2\n", 502), ("8,MUG,2\n", 502):
+            path.write_text("delivery note,sku,quantity\n" + "7,MUG,1\n" * 500 + more)
+            assert (await job.import_file(path, kind="receive")).errors == ()
+            assert await job.available("MUG") == stock
+
+
 async def test_credential_cannot_use_another_name_or_run_a_server(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match="with the name 'boss'; omit the name"):
         InventoryClient("shop", name="boss", key=till())

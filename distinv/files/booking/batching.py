@@ -172,7 +172,7 @@ class BatchedFile(Import):
                 )
             await self._take_attempt(attempt, is_booked=is_booked)
         else:
-            self.plan = await backend.run_blocking(deliveries.as_new)
+            self.plan = await deliveries.plan_for_id(self._attempt, rows_by_batch)
         continue_spans(self._table, self.plan)
         self.tally.accept(self.plan.booked_lines(), replayed=True)
         self.tally.seq = self.plan.seq

@@ -6,7 +6,8 @@ hash and its turn. Any run can therefore find them all.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Sequence
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
 from hashlib import sha256
 from typing import NamedTuple
 
@@ -18,6 +19,7 @@ from distinv.errors import OutcomeUnknown
 from distinv.files.booking.marks import NO_MARK, ImportMark, batch_of, read_mark
 from distinv.files.booking.reimport import id_after_undos
 from distinv.files.booking.senders import Senders
+from distinv.inventory.protocol.level_key import LevelKey
 from distinv.model import LedgerEntry, Receipt
 
 RETRY_US = 12 * 3_600 * SECOND
@@ -35,8 +37,11 @@ class Attempt(NamedTuple):
     """The ids of the undone imports that this one follows."""
     begun_us: int | None = None
     """The time of its first batch, if that has been sent."""
-    expired: Collection[int] = ()
-    """The numbers of the booked batches that their keys no longer keep from being sent again."""
+    expired: Mapping[int, Mapping[LevelKey, int]] = {}
+    """The booked batches whose keys may have expired, by number, each with its changes.
+
+    On partitions, these are only the changes in the one partition that had the batch's key.
+    """
 
     def is_recent(self, now_us: int) -> bool:
         return self.begun_us is not None and now_us - self.begun_us < RETRY_US
@@ -64,36 +69,52 @@ async def attempts_of(
 
 
 async def with_expired(
-    backend: Backend, attempt: Attempt, entries: Iterable[LedgerEntry]
+    backend: Backend, attempt: Attempt, entries: Iterable[LedgerEntry], skus: Iterable[str]
 ) -> Attempt:
     """Add the batches whose keys may have expired, if one of the entries belongs to the attempt.
 
-    Up to release 1.1, a key expired after seven days. The history still has it.
+    Up to release 1.1, a key expired after seven days. The history still has it. `skus` are those of
+    the file.
     """
     expired_us = backend.clock_us() - KEYS_KEPT_LEAST_US
+    mark = ImportMark(attempt.import_id)
     old = [
         entry
         for entry in entries
         if entry.note and time_us_of(entry.at) < expired_us
-        if read_mark(entry.note) in (NO_MARK, ImportMark(attempt.import_id))
+        if read_mark(entry.note) in (NO_MARK, mark)
     ]
-    if backend.is_partitioned or not old:
-        return attempt
     senders = Senders(backend)
     await senders.load(old)
-    own = [entry for entry in old if (await senders.of(entry)).import_id == attempt.import_id]
-    if not own:
+    times_us = []
+    for entry in old:
+        sender = await senders.of(entry)
+        is_share = sender.writes_marks and read_mark(entry.note or "") == mark
+        if is_share or sender.import_id == attempt.import_id:
+            times_us.append(time_us_of(entry.at))
+    if not times_us:
         return attempt
-    booked_us = time_us_of(own[0].at)
-    numbers = set()
-    # The keys let a rerun continue the import for seven days.
-    async for page in await commands_since(backend, booked_us - KEYS_KEPT_LEAST_US):
-        for batch in filter(None, map(batch_of, page)):
-            if batch.import_id == attempt.import_id and batch.number.isdigit():
-                numbers.add(int(batch.number))
+    expired: dict[int, Counter[LevelKey]] = {}
+    for cluster in dict.fromkeys(map(backend.cluster_of, skus)):
+        expired |= await _batches_around(cluster, attempt.import_id, times_us[0])
+    return attempt._replace(begun_us=attempt.begun_us or times_us[0], expired=expired)
+
+
+async def _batches_around(
+    cluster: Backend, import_id: str, booked_us: int
+) -> dict[int, Counter[LevelKey]]:
+    """Return the changes by an import's batches. Its keys let a rerun go on for seven days."""
+    batches: dict[int, Counter[LevelKey]] = {}
+    async for page in await commands_since(cluster, booked_us - KEYS_KEPT_LEAST_US):
+        for command in page:
+            batch = batch_of(command)
+            if batch and batch.import_id == import_id and batch.number.isdigit():
+                changes = batches[int(batch.number)] = Counter()
+                for line in [line for effect in command.operations for line in effect.lines]:
+                    changes[line.sku, line.location] += line.delta
         if page and page[-1].time_us > booked_us + KEYS_KEPT_LEAST_US:
             break
-    return attempt._replace(begun_us=attempt.begun_us or booked_us, expired=numbers)
+    return batches
 
 
 async def sent_batches(

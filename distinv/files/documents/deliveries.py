@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Awaitable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from math import ceil
 from typing import Any
@@ -19,6 +19,7 @@ from distinv.files.booking.booked_rows import (
 )
 from distinv.files.booking.marks import UNNUMBERED, read_mark
 from distinv.files.booking.rejected_lines import import_completed_by
+from distinv.files.checking.preview import sum_by_level
 from distinv.files.documents.attempts import Attempt, attempts_of, sent_batches, with_expired
 from distinv.files.documents.document import Moment, earliest_us, moment_of
 from distinv.files.documents.plan import Plan, Shelf, split
@@ -80,7 +81,7 @@ class Deliveries:
         """
         backend = self._backend
         samples = await self._samples()
-        first = await with_expired(backend, attempts[0], samples)
+        first = await with_expired(backend, attempts[0], samples, self._skus)
         if first.expired:
             digest = first.import_id.partition("~")[0]
             attempts = await attempts_of(backend, digest, self._table.kind, [first])
@@ -109,6 +110,7 @@ class Deliveries:
         if unsent:
             plan = retry if is_hidden else await compare(last)
             if not unsent.issubset(plan.booked_lines()):
+                plan.resume(self._documents, own)
                 return last, plan
         if is_hidden:
             return (fresh, self.as_new()) if self._is_further_goods(last) else (last, retry)
@@ -116,6 +118,37 @@ class Deliveries:
         if is_elsewhere and last.is_recent(self._now_us):
             return last, retry  # The keys of the batches reject it.
         return fresh, await compare(fresh)
+
+    async def plan_for_id(
+        self, attempt: Attempt, rows_by_batch: Sequence[Sequence[ImportRow]]
+    ) -> Plan:
+        """Return the plan for a file with an id, which only its own earlier run can have booked.
+
+        Raises AnswerNeeded.
+        """
+        backend = self._backend
+        plan = await backend.run_blocking(self.as_new)
+        if not self._skus:
+            return plan
+        first = self._skus[0]
+        samples = await latest_entries(backend.cluster_of(first), 0, _SAMPLED_ENTRIES, sku=first)
+        batches = dict(enumerate(rows_by_batch, 1))
+        last = attempt
+        if not await sent_batches(backend, attempt.import_id, [1]):
+            last = await with_expired(backend, attempt, samples, self._skus)
+        if last.expired:
+            # Once its keys had expired, release 1.1 let a job use an id for another file.
+            for number, changes in last.expired.items():
+                if not _has_changes(batches.get(number, ()), changes):
+                    return plan
+            if batches.keys() <= last.expired.keys() and self._is_further_goods(last):
+                return plan
+            plan.leave_out([row.line for number in last.expired for row in batches.get(number, ())])
+        if last.begun_us is not None:
+            rows = await rows_in(backend, samples)
+            own = [row for row in rows if row.mark.import_id == last.import_id]
+            plan.resume(self._documents, own)
+        return plan
 
     def levels_of(self, import_id: str) -> set[LevelKey]:
         """Return the levels that an import has booked. Call `choose` first."""
@@ -236,6 +269,11 @@ class Deliveries:
         plan = Plan(table.options.source_name)
         plan.compare(self._documents, shelf, rules, is_whole=is_whole)
         return plan
+
+
+def _has_changes(rows: Iterable[ImportRow], changes: Mapping[LevelKey, int]) -> bool:
+    """Return whether a batch makes these changes. A run may have skipped its other rows."""
+    return changes.items() <= sum_by_level(rows).items()
 
 
 def _has_order_dates(table: Table) -> bool:

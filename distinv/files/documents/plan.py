@@ -146,6 +146,26 @@ class Plan:
         for new in documents:
             self._mark(new, DocumentMark(self._source, version=new.version))
 
+    def resume(self, documents: Sequence[Document], own: Iterable[BookedRow]) -> None:
+        """Give the rest of an interrupted import the spans with which it has booked its first rows.
+
+        Those spans hold its answers, and end before any count that has been made since.
+        """
+        is_undated = not any(new.day for new in documents)
+        by_day: dict[str, BookedRow] = {}
+        for booked in own:
+            mark = booked.mark.document
+            # An exact time may be a line's own, which says nothing about the other lines.
+            has_shared_span = is_undated or mark.since_us is not None
+            if has_shared_span and booked.units and not mark.origin:
+                by_day[mark.key] = booked
+        for new in documents:
+            if new.day not in by_day:
+                continue
+            for row in [row for _, row in new.rows if row.line not in self._changed]:
+                self._changed.setdefault(row.line, []).append(row)
+                self.continued[row.line] = Continued(by_day[new.day], is_later=False)
+
     def compare(
         self, documents: Sequence[Document], shelf: Shelf, rules: Rules, *, is_whole: bool
     ) -> None:

@@ -185,6 +185,35 @@ def test_interrupted_import_resumes_silently_after_a_week(shop, monkeypatch, is_
     assert shop.received() == [1, 2, 3]
 
 
+@pytest.mark.parametrize("import_id", [None, "monday"])
+@pytest.mark.parametrize(("side", "received"), [(0, [0, 0, 0]), (1, [1, 2, 0])])
+def test_interrupted_import_keeps_its_answer_and_precedes_later_counts(
+    shop, monkeypatch, import_id, side, received
+):
+    def interrupt(done, total):
+        if done:
+            raise KeyError
+
+    monkeypatch.setattr(batching, "BATCH_ROWS", 1)
+    monkeypatch.setattr(batches.BatchImport, "_must_wait_for", lambda _, sent, limit: bool(sent))
+    for sku in "AB":
+        shop.set_on_hand(sku, 100, force=True, reason="count")
+    shop.now.now_us += DAY_US
+    with pytest.raises(AnswerNeeded) as asked:
+        shop.deliver(PLAIN, "A,1 B,2 C,3", import_id=import_id)
+    answer = asked.value.questions[0].answers[side]
+    with pytest.raises(KeyError):
+        shop.deliver(
+            PLAIN, "A,1 B,2 C,3", import_id=import_id, progress=interrupt, **answer.options
+        )
+    shop.now.now_us += DAY_US
+    shop.set_on_hand("C", 100, force=True, reason="count")
+    shop.now.now_us += DAY_US
+    for _ in range(2):
+        shop.deliver(PLAIN, "A,1 B,2 C,3", import_id=import_id, repeated_file="skip")
+        assert shop.received() == received
+
+
 @pytest.mark.parametrize("options", [{"source": "x" * 61}, {"documents": {"file": "anyway"}}])
 def test_invalid_answer_is_rejected(shop, options):
     with pytest.raises(InvalidRequest, match="must"):

@@ -92,10 +92,10 @@ async def test_only_completing_an_upload_takes_its_earlier_time(
         patch.setattr(batches.BatchImport, "_begin", fail_second_batch)
         assert "interrupted" in await tab.form("book").submit(tab)
     with_other_time = await preview(tab, file, "receive", typed(5))
-    await preview(tab, file, "receive")
-    without_time = await tab.form("answer").submit(tab, **tab.choice("them after"))
+    without_time = await preview(tab, file, "receive")
     if is_further:
         await tab.press("These are further goods")
+        await tab.form("answer").submit(tab, **tab.choice("them after"))
     assert "Booked:" in await tab.form("book").submit(tab)
     assert await mugs(client) == shelf
     assert "keep their time" in with_other_time
