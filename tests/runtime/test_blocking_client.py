@@ -84,6 +84,18 @@ def test_blocking_client_supports_holds_files_and_watches(
 
 
 @pytest.mark.slow
+def test_blocking_client_imports_several_items(shop: InventoryClient, tmp_path: Path) -> None:
+    path = tmp_path / "file.csv"
+    shop.put_item("B")
+    for _ in range(2):
+        path.write_text("sku,quantity\nA,5\nB,6\n")
+        shop.import_file(path, kind="receive")
+        path.write_text("sku,quantity\nA,1\nB,2\n")
+        shop.import_file(path, kind="orders", unnumbered_sales=True)
+    assert [shop.available(sku) for sku in "AB"] == [54, 4]
+
+
+@pytest.mark.slow
 def test_watch_includes_the_next_command_of_an_idle_client(shop: InventoryClient) -> None:
     for _ in range(20):  # Most of these calls could borrow the session.
         changes = shop.watch()

@@ -30,11 +30,13 @@ async def entries_at(
     earliest_us = min(since_us.values(), default=0)
     clusters = dict.fromkeys(backend.cluster_of(sku) for sku, _ in since_us)
     first_seqs = {cluster: await _seq_before(cluster, earliest_us) for cluster in clusters}
+    # A blocking client runs the searches with another backend, so they look their seqs up by SKU.
+    seq_by_sku = {sku: first_seqs[backend.cluster_of(sku)] for sku, _ in since_us}
 
     async def search(backend: Backend, level: LevelKey) -> list[LedgerEntry]:
         sku, location = level
         cluster = backend.cluster_of(sku)
-        since = first_seqs[cluster]
+        since = seq_by_sku[sku]
         return await latest_entries(
             cluster, since_us[level], limit, sku=sku, location=location, since=since
         )
