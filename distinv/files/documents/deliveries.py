@@ -11,6 +11,7 @@ from distinv._util.messages import Message
 from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
 from distinv.api.history.latest import BriefEntry, brief_entries_since, latest_entries
+from distinv.api.history.reading import is_archived
 from distinv.files.booking.booked_rows import (
     BookedRow,
     entries_of,
@@ -29,6 +30,7 @@ from distinv.files.questions import answer, asking
 from distinv.files.reading.import_rows import ImportRow
 from distinv.files.reading.table import Table
 from distinv.files.timing.moved import own_time_us
+from distinv.files.timing.spellings import read_time
 from distinv.files.words import scope_of, words_for
 from distinv.inventory.protocol.kits import Kits
 from distinv.inventory.protocol.level_key import LevelKey
@@ -92,7 +94,9 @@ class Deliveries:
 
         if not begun:
             await self._load(samples, attempts)
-            return fresh, await compare(fresh)
+            plan = await compare(fresh)
+            await self._ask_about_archived(plan)
+            return fresh, plan
         last = begun[-1]
         batches = dict(enumerate(lines_by_batch, 1))
         # The keys come first, so that the ledger has all rows of the batches that count as sent.
@@ -150,6 +154,32 @@ class Deliveries:
             plan.resume(self._documents, own)
         return plan
 
+    async def _ask_about_archived(self, plan: Plan) -> None:
+        """Ask about the documents that seem new, but whose day lies in the archived history."""
+        days = {new.day: day for new in self._documents if (day := read_time(new.day))}
+        archived = set()
+        for name in sorted(days):
+            if not await is_archived(self._backend, days[name].period().start_us):
+                break
+            archived.add(name)
+        options = self._table.options
+        questions = []
+        for new in self._documents:
+            lines = [row.line for _, row in new.rows]
+            if new.day not in archived or plan.rest_of(lines[0]) is not None:
+                continue
+            given = (options.documents or {}).get(new.name) or options.answer_for_all
+            if given == "skip":
+                plan.leave_out(lines)
+            elif given != "book":
+                text = Message(
+                    "the rows of {name!r} may have been booked in the archived history",
+                    name=new.name,
+                )
+                questions.append(_skip_or_book(new.name, text))
+        if questions:
+            raise asking(*questions)
+
     def levels_of(self, import_id: str) -> set[LevelKey]:
         """Return the levels that an import has booked. Call `choose` first."""
         return {row.level for row in self._booked if row.mark.import_id == import_id}
@@ -178,15 +208,7 @@ class Deliveries:
             import_id=last.import_id,
             day=f"{datetime_of(last.begun_us).astimezone():%F}",
         )
-        answers = (
-            answer(
-                Message("skip them, because they are already booked"), documents={"file": "skip"}
-            ),
-            answer(
-                Message("book them, because they are further goods"), documents={"file": "book"}
-            ),
-        )
-        raise asking(Question(REPEATED_FILE, "file", text, answers))
+        raise asking(_skip_or_book("file", text))
 
     async def _load(self, samples: Iterable[LedgerEntry], attempts: Iterable[Attempt]) -> None:
         backend = self._backend
@@ -269,6 +291,15 @@ class Deliveries:
         plan = Plan(table.options.source_name)
         plan.compare(self._documents, shelf, rules, is_whole=is_whole)
         return plan
+
+
+def _skip_or_book(name: str, text: str) -> Question:
+    """Ask about a document whose booked rows are unknown, so that it cannot replace them."""
+    answers = (
+        answer(Message("skip them, because they are already booked"), documents={name: "skip"}),
+        answer(Message("book them, because they are further goods"), documents={name: "book"}),
+    )
+    return Question(REPEATED_FILE, name, text, answers)
 
 
 def _has_changes(rows: Iterable[ImportRow], changes: Mapping[LevelKey, int]) -> bool:

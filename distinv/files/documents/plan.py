@@ -153,18 +153,22 @@ class Plan:
         """
         is_undated = not any(new.day for new in documents)
         by_day: dict[str, BookedRow] = {}
+        versions = {"", *[new.version for new in documents]}  # Release 1.1 has recorded none.
         for booked in own:
             mark = booked.mark.document
+            if mark.version not in versions:  # A program has used the id for another file.
+                continue
             # An exact time may be a line's own, which says nothing about the other lines.
             has_shared_span = is_undated or mark.since_us is not None
             if has_shared_span and booked.units and not mark.origin:
                 by_day[mark.key] = booked
         for new in documents:
-            if new.day not in by_day:
+            first = by_day.get(new.day)
+            if first is None:
                 continue
             for row in [row for _, row in new.rows if row.line not in self._changed]:
                 self._changed.setdefault(row.line, []).append(row)
-                self.continued[row.line] = Continued(by_day[new.day], is_later=False)
+                self.continued[row.line] = Continued(first, is_later=False)
 
     def compare(
         self, documents: Sequence[Document], shelf: Shelf, rules: Rules, *, is_whole: bool

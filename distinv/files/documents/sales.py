@@ -120,6 +120,13 @@ class Sales:
             turn += 1
         return id_of_turn(digest, turn)
 
+    async def resume(self, plan: Plan, file_id: str) -> None:
+        """Give the file's lines their earlier spans, if a run has begun to book them."""
+        file = f"{self._prefix}file {file_id}"
+        first_lines = [new.rows[0][1].line for new in self._documents]
+        if await self._load(file, first_lines[:1]):
+            plan.resume(self._documents, await self._load(file, first_lines))
+
     async def plan(self, file_id: str, *, is_whole: bool) -> Plan:
         """Compare the file with the others of its source. Raises AnswerNeeded."""
         backend = self._backend

@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 from datetime import timedelta
+from functools import partial
+from itertools import islice
 from unittest.mock import Mock
 
 import pytest
 from support.files.order_imports import WEEKS_US, OrderImportStore
+from support.inventory.archiving import archive_up_to
 
 from distinv import AnswerNeeded, InvalidRequest
 from distinv.files.booking import batches, batching, senders
 from distinv.files.booking.marks import UNNUMBERED
 from distinv.files.documents import deliveries
+from distinv.files.orders.importing import OrderImport
 from distinv.model import datetime_of
 
 PLAIN = "sku,quantity"
@@ -212,6 +216,50 @@ def test_interrupted_import_keeps_its_answer_and_precedes_later_counts(
     for _ in range(2):
         shop.deliver(PLAIN, "A,1 B,2 C,3", import_id=import_id, repeated_file="skip")
         assert shop.received() == received
+
+
+@pytest.mark.parametrize(("label", "received"), [("skip", 12), ("book them", 24)])
+def test_note_of_an_archived_day_is_asked_about(shop, label, received):
+    def today():
+        return f"{datetime_of(shop.now.now_us).astimezone():%F}"
+
+    headings = f"Delivery date,{NOTE}"
+    old = f"{today()},7,A,12"
+    seq = shop.deliver(headings, old).seq
+    shop.now.now_us += 4 * WEEKS_US
+    shop.put_item("D")
+    archive_up_to(shop, seq)
+    shop.answer(headings, f"{old} {today()},8,B,1", label)
+    assert shop.received() == [received, 1, 0]
+
+
+@pytest.mark.parametrize("import_id", [None, "monday"])
+@pytest.mark.parametrize(("side", "sold"), [(0, [0, 0, 0]), (1, [1, 2, 0])])
+def test_interrupted_sales_keep_their_answer_and_precede_later_counts(
+    shop, monkeypatch, import_id, side, sold
+):
+    def first_order(job):
+        return islice(orders(job), 1)
+
+    for sku in "AB":
+        shop.set_on_hand(sku, 100, force=True, reason="count")
+    shop.now.now_us += DAY_US
+    load = partial(shop.load, PLAIN, "A,1 B,2 C,3", unnumbered_sales=True, import_id=import_id)
+    with pytest.raises(AnswerNeeded) as asked:
+        load()
+    orders = OrderImport.orders
+    with monkeypatch.context() as patch:
+        patch.setattr(OrderImport, "orders", first_order)
+        options = asked.value.questions[0].answers[side].options
+        path = shop.folder / "orders.csv"
+        shop.import_file(path, kind="orders", unnumbered_sales=True, import_id=import_id, **options)
+    assert shop.sold()[1:] == [0, 0]
+    shop.now.now_us += 3_600 * 10**6
+    shop.set_on_hand("C", 100, force=True, reason="count")
+    shop.now.now_us += 3_600 * 10**6
+    for _ in range(2):
+        assert load().errors == ()
+        assert shop.sold() == sold
 
 
 @pytest.mark.parametrize("options", [{"source": "x" * 61}, {"documents": {"file": "anyway"}}])
