@@ -134,6 +134,8 @@ class BatchedFile(Import):
         """Preview the changes, and reject the rows that would fail against the current stock."""
         if self.kind.name in MOVEMENT_KINDS:
             await self._recognize()
+        if self.kind.name == "set":
+            await self.listed.before_preview(self.preview, self._units, self.pending_rows)
         if self._is_rerun:
             return  # The stock already includes some of the batches.
         if self.kind.name == "items" and self._table.heading_for("components"):
@@ -150,6 +152,9 @@ class BatchedFile(Import):
         while part := await backend.run_blocking(partial(next, parts, None)):
             await self.preview.load([row for batch in part for row in batch.rows])
             await backend.run_blocking(partial(self._simulate, part))
+        # If invalid lines stop the import, their errors come before any question.
+        if self.kind.name == "set" and not self.is_stopped:
+            await self.listed.after_preview(self.preview, self._units, self.pending_rows)
 
     async def _recognize(self) -> None:
         """Leave out the rows that are booked, and choose the import's id. Raises AnswerNeeded."""

@@ -15,6 +15,7 @@ from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
 from distinv.api.history.reading import read_command
 from distinv.errors import InvalidRequest
+from distinv.files.booking.marks import is_listed_shortfall
 from distinv.files.checking.preview import key_of
 from distinv.files.questions import answer, asking
 from distinv.files.reading.import_rows import ImportRow
@@ -106,6 +107,8 @@ async def _is_list(cluster: Backend, seq: int) -> bool:
         return False
     for effect in command.effects:
         if not effect.lines or is_overwrite(effect.kind_name, effect.reason):
+            continue
+        if effect.changes_shortfall or is_listed_shortfall(effect):
             continue
         if not effect.reverses or not await _is_list(cluster, effect.reverses):
             return False

@@ -182,7 +182,7 @@ def test_preview_equals_the_booking(tmp_path, kind, seed):
 def test_preview_of_a_dated_stock_list_equals_the_booking(tmp_path, seed):
     with DatedShop() as shop:
         story = Story(shop, seed)
-        importer = TextImporter(shop, tmp_path / "file.csv", on_error="skip")
+        importer = TextImporter(shop, tmp_path / "file.csv", on_error="skip", shortfalls="clear")
         for _ in range(5):
             for event in [story.event, story.dated_event] * 6:
                 story.wait()

@@ -4,7 +4,7 @@ import pytest
 from support.dated_shop import DatedShop, hour
 from support.files.text_imports import TextImporter
 
-from distinv import Line
+from distinv import AnswerNeeded, Line
 from distinv.files.booking.batching import BATCH_ROWS
 
 pytestmark = pytest.mark.usefixtures("current_files")
@@ -43,15 +43,62 @@ def undo(shop, report):
 
 
 @pytest.mark.parametrize("quantity", [0, 5])
-def test_stock_list_clears_a_shortfall_and_its_undo_restores_it(shop, load, caplog, quantity):
-    report = load("set", "sku,on_hand", f"MUG,{quantity}")
+def test_stock_list_clears_a_shortfall_and_its_undo_restores_it(shop, load, quantity):
+    with pytest.raises(AnswerNeeded, match="sold, but not in the books: 'MUG' at 'main'") as asked:
+        load("set", "sku,on_hand", f"MUG,{quantity}")
+    assert net(shop) == -3
+    clear, _ = asked.value.questions[0].answers
+    report = load("set", "sku,on_hand", f"MUG,{quantity}", **clear.options)
     assert net(shop) == quantity
     assert [(change.before, change.after) for change in report.largest_changes] == [(-3, quantity)]
     assert report.totals == {"main": {"each": quantity}}
-    assert mentions_shortfall(report)
-    assert "clears the record" in caplog.text
     assert undo(shop, report).changes == (Line("MUG", -3 - quantity, "main"),)
     assert net(shop) == -3
+
+
+@pytest.mark.parametrize("quantity", [0, 2, 5])
+def test_stock_list_keeps_the_shortfall_of_goods_that_are_owed(shop, load, quantity):
+    rows = "sku,on_hand", f"MUG,{quantity}"
+    preview = load("set", *rows, shortfalls="keep", dry_run=True)
+    report = load("set", *rows, shortfalls="keep")
+    assert net(shop) == quantity - 3
+    assert report.largest_changes == preview.largest_changes
+    assert not undo(shop, report).remaining
+    assert net(shop) == -3
+
+
+@pytest.mark.parametrize("occurred_at", [hour(11), hour(13)])
+@pytest.mark.parametrize("figure", [-5, -3, -1])
+def test_negative_figure_at_a_short_level_needs_no_further_answer(shop, load, figure, occurred_at):
+    options = {"negative_stock": "shortfall", "occurred_at": occurred_at}
+    preview = load("set", "sku,on_hand", f"MUG,{figure}", dry_run=True, **options)
+    report = load("set", "sku,on_hand", f"MUG,{figure}", **options)
+    sold_since = 23 if occurred_at < hour(12) else 0
+    assert net(shop) == figure - sold_since
+    assert (preview.errors, preview.largest_changes) == ((), report.largest_changes)
+    assert not undo(shop, report).remaining
+    assert net(shop) == -3
+    shop.receive({"MUG": 1}, occurred_at=hour(10))  # The list's count has been withdrawn.
+    assert net(shop) == -2
+
+
+def test_negative_figure_before_a_later_count_changes_nothing(shop, load):
+    shop.at(15).count_mugs(6)
+    report = load(*sheet(-2, at=14), negative_stock="shortfall")
+    assert net(shop) == 6
+    assert not undo(shop, report).remaining
+    assert net(shop) == 6
+
+
+def test_stock_list_asks_only_about_the_shortfall_at_its_own_time(shop, load):
+    shop.at(15).receive({"MUG": 10})
+    with pytest.raises(AnswerNeeded, match="sold, but not in the books"):
+        load(*sheet(0, at=14))
+    load(*sheet(0, at=14), shortfalls="keep")
+    assert net(shop) == 7
+    shop.at(17).purchase({"MUG": 9}, happened=True)
+    load(*sheet(12, at=16))
+    assert net(shop) == 3
 
 
 def test_stock_list_must_cover_the_orders_of_a_short_level(shop, load):
@@ -131,7 +178,7 @@ def sheet(quantity, at):
 @pytest.mark.slow
 def test_sheet_from_before_a_short_sale_keeps_that_sale(shop, load):
     shop.at(15).purchase({"MUG": 2}, happened=True)
-    load(*sheet(6, at=14))
+    load(*sheet(6, at=14), shortfalls="clear")
     assert net(shop) == 4
 
 

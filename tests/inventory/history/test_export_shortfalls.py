@@ -7,7 +7,7 @@ from support.dated_shop import DatedShop, hour
 from support.files.exports import without_time
 from support.inventory.archiving import archive_up_to
 
-from distinv import InventoryStore
+from distinv import AnswerNeeded, InventoryStore
 from distinv.files.doubts import with_new_columns
 
 
@@ -53,7 +53,7 @@ def test_levels_have_the_column_only_while_one_is_short(shop, tmp_path):
 @pytest.mark.every_case
 @pytest.mark.parametrize("has_layout", [False, True])
 @pytest.mark.parametrize("name", ["plain.csv", "excel.csv", "levels.jsonl", "levels.xlsx"])
-def test_import_of_an_export_warns_of_its_shortfalls(shop, tmp_path, caplog, name, has_layout):
+def test_import_of_an_export_asks_about_its_shortfalls(shop, tmp_path, name, has_layout):
     path = tmp_path / name
     shop.put_item("TEA")
     shop.receive({"TEA": 4})
@@ -63,13 +63,17 @@ def test_import_of_an_export_warns_of_its_shortfalls(shop, tmp_path, caplog, nam
             shop.export(path, at=hour(0), for_excel=name == "excel.csv")
             layout = copy.import_file(path, kind="set", dry_run=True).layout
         shop.export(path, for_excel=name == "excel.csv")
-        for _ in range(2):  # The second run uses the layout as `--remember` saves it.
-            report = copy.import_file(path, kind="set", layout=layout, guess=False)
+        with pytest.raises(AnswerNeeded, match="sold, but not in the books: 'MUG'"):
+            copy.import_file(path, kind="set", layout=layout, guess=False)
+        # The second run uses the layout as `--remember` saves it.
+        for choice, shortfall in ("keep", 3), ("clear", 0):
+            report = copy.import_file(
+                path, kind="set", layout=layout, guess=False, shortfalls=choice
+            )
+            assert copy.level("MUG").shortfall == shortfall
             assert (report.applied, report.doubts) == (2, ())
             layout = with_new_columns(report.layout, ["shortfall"])
         assert copy.level("TEA").on_hand == 4
-    assert any("cannot book them" in note for note in report.notes)
-    assert "cannot book them" in caplog.text
 
 
 @pytest.mark.slow

@@ -1,0 +1,113 @@
+"""Turn the figures of a stock list or a count sheet into the stock that is booked."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from functools import partial
+
+from attrs import evolve
+from msgspec.structs import replace
+
+from distinv._util.messages import Message
+from distinv.api.backend import Backend
+from distinv.files.checking.preview import Preview, key_of
+from distinv.files.checking.shortfalls import (
+    ask_about_shortfalls,
+    booked_shortfalls,
+    exported_shortfalls,
+)
+from distinv.files.checking.units import UnitConverter
+from distinv.files.reading.import_rows import FileKind, ImportRow
+from distinv.files.reading.table import Table
+from distinv.files.reporting import can_report
+from distinv.files.web_shops.woocommerce_lists import (
+    LIST_REFERENCE,
+    SubtractedOrders,
+    is_woocommerce_list,
+)
+from distinv.inventory.protocol import rules
+from distinv.inventory.protocol.level_key import LevelKey
+
+Rows = Callable[[], Iterable[ImportRow]]
+_COUNTED_AS_ZERO = Message("negative stock was counted as 0")
+_WAITING_ADDED = Message(
+    "the units of waiting orders were added to the figures, because WooCommerce has already "
+    "subtracted them"
+)
+
+
+def with_negative_stock(kind: FileKind, backend: Backend, table: Table) -> FileKind:
+    """Return the kind with the rule for this file's negative figures."""
+    kind = evolve(kind, can_be_short=kind.name == "set" and can_report(backend))
+    # Waiting orders may explain a negative figure of WooCommerce.
+    is_allowed = _is_answered(kind, table) or is_woocommerce_list(table.layout)
+    return evolve(kind, allows_negative_stock=is_allowed)
+
+
+def _is_answered(kind: FileKind, table: Table) -> bool:
+    choice = table.options.negative_stock
+    return choice == "zero" or (choice == "shortfall" and kind.can_be_short)
+
+
+class ListedStock:
+    """Call `load` first. A stock list also needs `before_preview` and `after_preview`."""
+
+    def __init__(self, backend: Backend, table: Table, kind: FileKind) -> None:
+        self._backend = backend
+        self._table = table
+        self._kind = kind
+        self._is_woocommerce = is_woocommerce_list(table.layout)
+        self._subtracted = SubtractedOrders()
+        self._owed: dict[LevelKey, int] = {}
+        """The shortfalls that are kept."""
+        self.notes: dict[str, None] = {}
+
+    async def load(self) -> None:
+        if self._is_woocommerce:
+            await self._subtracted.load(self._backend)
+
+    def booked(self, row: ImportRow) -> ImportRow:
+        """Return a row with the net stock that it sets. Raises InvalidRequest."""
+        listed = row
+        if self._is_woocommerce:
+            row = self._with_waiting_units(row)
+        if row.quantity < 0:
+            if not _is_answered(self._kind, self._table):
+                raise self._kind.negative_stock_error(listed.quantity)
+            if self._table.options.negative_stock == "zero":
+                self.notes[_COUNTED_AS_ZERO] = None
+                return replace(listed, quantity=0)  # This is no longer WooCommerce's figure.
+            rules.check_delta(row.quantity)
+        elif owed := self._owed.get(key_of(row)):
+            row = replace(row, quantity=row.quantity - owed)
+        return row
+
+    def _with_waiting_units(self, row: ImportRow) -> ImportRow:
+        waiting = self._subtracted.units_at(key_of(row))
+        if waiting:
+            self.notes[_WAITING_ADDED] = None
+        about = replace(row.about, reference=LIST_REFERENCE)
+        return replace(row, quantity=row.quantity + waiting, about=about)
+
+    async def before_preview(self, preview: Preview, units: UnitConverter, rows: Rows) -> None:
+        """Find the shortfalls, if they are to be kept."""
+        if self._shortfalls == "keep":
+            booked = await booked_shortfalls(self._backend, preview, rows)
+            self._owed = booked | await self._exported_shortfalls(units, rows)
+
+    async def after_preview(self, preview: Preview, units: UnitConverter, rows: Rows) -> None:
+        """Raise AnswerNeeded if the list would clear shortfalls, and nobody has decided that."""
+        if self._shortfalls is None:
+            exported = await self._exported_shortfalls(units, rows)
+            ask_about_shortfalls(self._backend, preview.cleared_shortfalls | exported)
+
+    @property
+    def _shortfalls(self) -> str | None:
+        if self._is_woocommerce:
+            return "clear"  # Its figures already lack the goods that are owed.
+        return self._table.options.shortfalls
+
+    async def _exported_shortfalls(self, units: UnitConverter, rows: Rows) -> dict[LevelKey, int]:
+        return await self._backend.run_blocking(
+            partial(exported_shortfalls, self._table, units, rows())
+        )
