@@ -9,6 +9,7 @@ from unittest.mock import Mock
 
 import anyio
 import pytest
+from support.files.waiting import reserve_as_imported
 from support.web.asgi_caller import Caller
 from support.web.asgi_shop import running_page
 
@@ -76,7 +77,8 @@ async def test_reordering_computes_only_the_rows_of_its_page(client, get, monkey
 
 @pytest.mark.slow
 async def test_reordering_lists_the_shortest_supply_of_the_branch_first(client, get):
-    await client.purchase({"MUG": 10, "TEA": 2500}, location="york", occurred_at=ago(3))
+    await client.purchase({"MUG": 9, "TEA": 2500}, location="york", occurred_at=ago(3))
+    await client.purchase({"MUG": 1}, location="york")
     await client.purchase({"MUG": 55}, happened=True)
     await client.adjust({"MUG": 200}, location="on-order")
 
@@ -112,8 +114,35 @@ async def days_of_supply(get, query):
 async def test_reordering_skips_the_days_on_which_the_branch_was_sold_out(client, get):
     await client.purchase({"MUG": 50}, location="york", occurred_at=ago(25.5))
     await client.receive({"MUG": 25}, location="york")
-    assert await days_of_supply(get, "location=york") == {"MUG": ("3.5", "7")}
-    assert await days_of_supply(get, "location=") == {"MUG": ("42", "28")}
+    await client.purchase({"TEA": 1000}, location="york")
+    assert await days_of_supply(get, "location=york") == {"MUG": ("3.5", "7"), "TEA": ("56", "28")}
+    assert await days_of_supply(get, "location=") == {"MUG": ("42", "28"), "TEA": ("140", "28")}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("idle_days", "period"), [(3, "25"), (20, "28"), (26, "28"), (35, "28")])
+async def test_reordering_ends_its_period_with_the_last_sale(client, get, idle_days, period):
+    await client.put_item("CUP")
+    await client.receive({"CUP": 100}, location="york", occurred_at=ago(90))
+    for day in range(40):
+        await client.purchase({"CUP": 2}, location="york", occurred_at=ago(idle_days + day + 0.5))
+    await client.purchase({"MUG": 1})  # Another location does not extend the period.
+    assert await days_of_supply(get, "location=york") == {"CUP": ("10", period)}
+    page = (await get("/ui/reorder?location=york")).body.decode()
+    assert f"ends with the last day that has any sale, and covers {period} days" in page
+    assert b"last day that has any sale" not in (await get("/ui/reorder?location=main")).body
+
+
+@pytest.mark.slow
+async def test_reordering_counts_waiting_orders_as_sold(client, get):
+    await client.purchase({"MUG": 4}, location="york")
+    await reserve_as_imported(client, "17", {"MUG": 10}, location="york")
+    await client.backorder({"MUG": 1}, location="york")
+    assert await days_of_supply(get, "location=york") == {"MUG": ("70", "28")}
+    assert await days_of_supply(get, "location=main") == {}
+    page = (await get("/ui/reorder?location=york")).body
+    assert b"Sold, but not shipped yet: 10<" in page
+    assert b"Backordered: 1<" in page
 
 
 @pytest.mark.slow

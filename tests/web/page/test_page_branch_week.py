@@ -136,8 +136,8 @@ def reorder_the_shirts(clerk, shop):
         clerk.click("Download CSV")
     rows = csv.DictReader(download.value.path().read_text("utf-8-sig").splitlines())
     figures = [(row["Sold"], row["Days of supply"], row["Not sellable"]) for row in rows]
-    # The mugs were sold out for six whole days, so 30 were sold in 22 days.
-    assert figures == [("32", "3.5", "200"), ("30", "8.8", "0"), ("6", "140", "0")]
+    # The period ends with the last sale. The mugs were sold out for four of its 28 days.
+    assert figures == [("32", "3.5", "200"), ("30", "9.6", "0"), ("6", "140", "0")]
 
 
 def test_week_in_a_branch_ends_with_the_stock_on_its_shelves(browser, shop):
