@@ -158,10 +158,11 @@ class Deliveries:
         """Ask about the documents that seem new, but whose day lies in the archived history."""
         days = {new.day: day for new in self._documents if (day := read_time(new.day))}
         archived = set()
-        for name in sorted(days):
-            if not await is_archived(self._backend, days[name].period().start_us):
-                break
-            archived.add(name)
+        for cluster in dict.fromkeys(map(self._backend.cluster_of, self._skus)):
+            for name in sorted(days):
+                if not await is_archived(cluster, days[name].period().start_us):
+                    break
+                archived.add(name)
         options = self._table.options
         questions = []
         for new in self._documents:
