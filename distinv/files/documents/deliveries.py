@@ -11,7 +11,7 @@ from distinv._util.messages import Message
 from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
 from distinv.api.history.latest import BriefEntry, brief_entries_since, latest_entries
-from distinv.api.history.reading import is_archived
+from distinv.api.history.reading import archived_to, is_archived
 from distinv.files.booking.booked_rows import (
     BookedRow,
     entries_of,
@@ -159,6 +159,8 @@ class Deliveries:
         days = {new.day: day for new in self._documents if (day := read_time(new.day))}
         archived = set()
         for cluster in dict.fromkeys(map(self._backend.cluster_of, self._skus)):
+            if not days or not await archived_to(cluster):
+                continue
             for name in sorted(days):
                 if not await is_archived(cluster, days[name].period().start_us):
                     break
