@@ -180,6 +180,8 @@ def upload_items_and_stock(day, names, sold, in_shop):
     day.stock[in_shop, "shop"] = 4
     rows = [(*level, quantity, "1.25") for level, quantity in day.stock.items()]
     day.upload("Stock list", "stock.csv", [("Item code", "Location", "Stock", "Price"), *rows])
+    day.page.get_by_label("Take the figures as true now").check()
+    day.button("Update the preview").first.click()
     day.shows("#columns", "Price")
     day.look("stock-list-preview")
     day.button("Book the file").dblclick()
@@ -196,12 +198,12 @@ def upload_orders_while_the_leader_fails(day, sales):
         day.stock[line.code, "main"] -= 0 if status == "cancelled" else line.quantity
     rows.append(("999999", "NO-SUCH-ITEM", "", 1, "", "shipped"))
     day.upload("Orders", "orders.csv", rows)
+    day.page.get_by_label("Book them after the count").check()
+    day.page.select_option("#questions [name=location]", "main")
+    day.button("Update the preview").click()
     day.shows("#questions", "Left with a neighbour")
     day.look("orders-question")
     day.page.locator("#questions").get_by_role("radio", name="as sold").check()
-    day.button("Update the preview").click()
-    day.page.wait_for_selector("#answered")
-    day.page.select_option("#questions [name=location]", "main")
     day.button("Update the preview").click()
     day.shows("#statuses tr:has-text('neighbour')", "Sold")
     day.look("orders-preview")
@@ -282,6 +284,9 @@ def reorder(day, sku):
     assert order == [(sku, 100, "PO-7")]
     for kind in "Stock list", "Delivery":  # The first choice is a mistake.
         day.upload(kind, "PO-7.csv", [("SKU", "Qty", "Reference"), *order])
+        answer = "true now" if kind == "Stock list" else "Book them after the count"
+        day.page.get_by_label(answer).check()
+        day.button("Update the preview").first.click()
         day.button("Book the file").click()
         if kind == "Stock list":
             day.button("Undo").click()
