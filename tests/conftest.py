@@ -15,7 +15,12 @@ import pytest
 from hypothesis import HealthCheck, settings
 from support import loopback_guard
 
-pytest_plugins = ["support.current_files", "support.sweeps", "support.virtual_time"]
+pytest_plugins = [
+    "support.current_files",
+    "support.paid_at_till",
+    "support.sweeps",
+    "support.virtual_time",
+]
 
 settings.register_profile(
     "same-every-time", deadline=None, derandomize=True, suppress_health_check=[HealthCheck.too_slow]

@@ -12,6 +12,7 @@ from distinv.api.builders.base import Call, call_of
 from distinv.api.query_builders import PreparedQuery, list_reservations
 from distinv.api.values import last_reservation, reservation_of
 from distinv.inventory.protocol.commands import SetMemo
+from distinv.inventory.protocol.outcomes import MEMO_BYTES_PER_LINE
 from distinv.inventory.protocol.queries import Reservations
 from distinv.model import Cursor, Page, Reservation, ReservationState
 
@@ -24,6 +25,11 @@ class WithMemo(NamedTuple):
     def id(self) -> int:
         """The reservation's id, by which `paging` ends an iteration."""
         return self.reservation.id
+
+    @property
+    def weight(self) -> int:
+        """The size in lines, as `Limits.reservations_max` counts it."""
+        return len(self.reservation.lines) + len(self.memo) // MEMO_BYTES_PER_LINE
 
 
 def set_memo(reservation: int | None, memo: bytes) -> Call[Reservation]:

@@ -105,6 +105,9 @@ def test_units_that_both_sides_sold_become_a_shortfall(office, market, synchroni
     office.ship({"MUG": 9})
     market.sell("A", MUG=3, CUP=1)
     assert synchronize() == []
+    assert market.listed == {"MUG": 0, "CUP": 9}
+    market.orders = market.orders.replace("paid", "shipped")
+    assert synchronize() == []
     assert office.level("MUG").shortfall == 2
     assert market.listed == {"MUG": 0, "CUP": 9}
 
@@ -173,7 +176,7 @@ def test_listings_follow_each_change_of_an_unpicked_order(office, market, synchr
         ("paid", "cancelled", 10, 10),
     ]:
         if is_counted:
-            count(office, market.quantities())  # The shelf, without the order.
+            count(office, {"MUG": 10, "CUP": 10})
         market.orders = market.orders.replace(old, new)
         for _ in range(2):
             assert synchronize() == []
@@ -199,11 +202,8 @@ def test_order_that_a_count_included_is_not_put_back(office, market, synchronize
     assert market.listed["MUG"] == 10
 
 
-def test_job_warns_of_an_order_that_a_count_may_include(office, market, synchronize, caplog):
+def test_order_that_a_count_included_stays_off_sale(office, market, synchronize):
     market.sell("A", MUG=3)
     count(office, {"MUG": 10})
     assert synchronize() == []
-    assert any("'MUG'" in record.message for record in caplog.records if record.name == "market")
-    count(office, {"MUG": 7})
-    synchronize()
     assert market.listed["MUG"] == 7

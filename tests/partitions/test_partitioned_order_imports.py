@@ -14,7 +14,11 @@ from support.overwrites import send_overwrite
 from distinv import AnswerNeeded, InvalidRequest
 from distinv.inventory.protocol.commands import Fulfill
 
-pytestmark = [pytest.mark.anyio, pytest.mark.parametrize("anyio_backend", ["asyncio"])]
+pytestmark = [
+    pytest.mark.anyio,
+    pytest.mark.parametrize("anyio_backend", ["asyncio"]),
+    pytest.mark.usefixtures("paid_at_till"),
+]
 
 
 def export(path: Path, status: str = "paid", more: str = "") -> Path:

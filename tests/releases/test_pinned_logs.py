@@ -43,7 +43,7 @@ def _change_and_lose_memo(transaction, row, change=holds._change, **fields):
 
 BROKEN_RULES = {
     "a memo survives changes": (7, "apply.holds._change", _change_and_lose_memo),
-    "a memo counts as lines": (7, "protocol.outcomes._MEMO_BYTES_PER_LINE", 1 << 20),
+    "a memo counts as lines": (7, "protocol.outcomes.MEMO_BYTES_PER_LINE", 1 << 20),
     "a memo needs its reservation": (
         7,
         "apply.holds._newest_changed",

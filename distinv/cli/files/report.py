@@ -9,6 +9,7 @@ from distinv.cli.output import print_table, say
 
 if TYPE_CHECKING:
     from distinv.import_report import ImportReport
+    from distinv.model import Line
 
 _ROWS_SHOWN = 20
 _PREVIEW_ROWS = 5
@@ -32,6 +33,8 @@ def show_preview(preview: ImportReport, earlier: ImportReport | None) -> None:
         _show_statuses(preview)
     if has_changed("largest_changes"):
         _show_largest_changes(preview, _PREVIEW_ROWS)
+    if has_changed("waiting_changes"):
+        show_waiting(preview.waiting_changes, _PREVIEW_ROWS)
     if has_changed("errors"):
         _show_errors(preview, _PREVIEW_ROWS)
     if has_changed("totals"):
@@ -66,6 +69,7 @@ def show_details(report: ImportReport) -> None:
         _show_statuses(report)
     if report.dry_run:
         _show_largest_changes(report)
+    show_waiting(report.waiting_changes)
     _show_errors(report)
 
 
@@ -103,6 +107,16 @@ def _show_largest_changes(report: ImportReport, limit: int | None = None) -> Non
     ]
     title = f"{report.level_change_count} levels would change; the largest changes:"
     print_table(("sku", "location", "before", "after"), rows, title=title)
+
+
+def show_waiting(changes: Sequence[Line], limit: int = _ROWS_SHOWN) -> None:
+    """Print the changes of the units that wait for their parcels."""
+    if not changes:
+        return
+    rows = [(line.sku, line.location, line.quantity) for line in changes[:limit]]
+    print_table(("sku", "location", "change"), rows, title="units awaiting shipment:")
+    if len(changes) > len(rows):
+        say(f"… and {len(changes) - len(rows)} more")
 
 
 def _show_errors(report: ImportReport, limit: int = _ROWS_SHOWN) -> None:

@@ -10,7 +10,7 @@ from heapq import nlargest
 from distinv.files.checking.names import Names
 from distinv.files.checking.units import UnitConverter
 from distinv.inventory.protocol.outcomes import Accepted, LevelRow
-from distinv.model import LevelChange
+from distinv.model import LevelChange, Line
 
 LARGEST = 10
 """Number of level changes listed in the report."""
@@ -42,6 +42,19 @@ class Figures:
         """Number of levels that change."""
         self.shortfalls: Counter[tuple[str, str]] = Counter()
         """The growth of each level's shortfall."""
+        self._waiting: Counter[tuple[str, str]] = Counter()
+
+    def add_waiting(
+        self, before: Mapping[tuple[str, str], int], after: Mapping[tuple[str, str], int]
+    ) -> None:
+        """Record a change of the units that one order waits for."""
+        self._waiting.update(after)
+        self._waiting.subtract(before)
+
+    def waiting_changes(self) -> tuple[Line, ...]:
+        """Return the net changes of the waiting units, the largest first."""
+        lines = [Line(sku, units, at) for (sku, at), units in self._waiting.items() if units]
+        return tuple(sorted(lines, key=lambda line: (-abs(line.quantity), line.sku, line.location)))
 
     def add(self, sku: str, location: str, change: int, summand: int) -> None:
         """Record the change of a level, and add `summand` to its location's total."""

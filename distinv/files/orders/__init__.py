@@ -37,6 +37,8 @@ The code uses these words:
   (returned or cancelled). A *parcel* is one shipment of a reservation.
 - To *take back* is to put units into stock again, normally by reversing their sale. A *correction*
   does so as of the sale's time, because the goods never left. To *put back* is to do it as of now.
+- A sold row *waits* or has *left*; see `stages` and `shipping`. `reserving` keeps the waiting units
+  in the order's *backorder*, and `sightings` follows those that a file repeats or lacks.
 - An *amendment* changes the lines of a booked order. If the order shrinks from 3 mugs to 2, the
   third is its *surplus*.
 - To *settle* an order is to count its lines for the report, once it needs no further command.

@@ -6,16 +6,28 @@ It has the order's reference, and a memo that tells it from the reservations of 
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import NamedTuple
 
 import msgspec
 
 from distinv.api import paging
+from distinv.api.arguments import as_happened
 from distinv.api.backend import Backend
 from distinv.api.memos import WithMemo, list_with_memos
+from distinv.inventory.protocol.commands import (
+    Amend,
+    Backorder,
+    FulfillLines,
+    LineRow,
+    Metadata,
+    Operation,
+    Release,
+    SetMemo,
+)
 from distinv.inventory.protocol.level_key import LevelKey
-from distinv.model import ReservationState
+from distinv.model import MAIN, ReservationState
 
 _MEMO_PREFIX = b"distinv:import:"
 _STATES: tuple[ReservationState, ...] = ("waiting", "committed")
@@ -36,6 +48,16 @@ class WaitingMemo(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
 
     WooCommerce subtracts an order that is processing or on hold, but not a pending one.
     """
+    listed_us: int = 0
+    """The time of the last import that has listed the order."""
+    file: str = ""
+    """The start of that file's hash. Importing the same file again is no new sighting."""
+    day: str = ""
+    """The order's day, which tells it from another with its number. See `days.day_of`."""
+    unlisted: tuple[str, ...] = ()
+    """See `ImportMark.unlisted`."""
+    is_released: bool = False
+    """Whether an import or an undo has released the order, and not a person."""
 
     def encode(self) -> bytes:
         return _MEMO_PREFIX + msgspec.json.encode(self)
@@ -72,6 +94,44 @@ class WaitingOrder(NamedTuple):
         for line in reservation.lines:
             units[line.sku, line.location or ""] += line.quantity
         return cls(reservation.reference or "", reservation.id, reservation.version, units, memo)
+
+
+def lines_of(units: Mapping[LevelKey, int]) -> tuple[LineRow, ...]:
+    return tuple([LineRow(sku, units[sku, location], location) for sku, location in sorted(units)])
+
+
+def changing(
+    order: WaitingOrder | None,
+    units: Counter[LevelKey],
+    memo: WaitingMemo,
+    about: Metadata,
+    parcels: Sequence[tuple[Counter[LevelKey], Metadata]] = (),
+    reference: str = "",
+) -> list[Operation]:
+    """Return the operations that ship the `parcels` of an order, and leave `units` waiting.
+
+    They are rejected if the reservation has changed since it was read. A new one has no parcels,
+    and takes the `reference`, or else that of `about`.
+    """
+    if order is None:
+        if not units:
+            return []
+        # `happened` lets a discontinued item wait, since its last units can still be sold.
+        of_order = msgspec.structs.replace(about, reference=reference or about.reference)
+        backorder = Backorder(lines_of(units), MAIN, None, as_happened(of_order, True))
+        return [backorder, SetMemo(None, memo.encode(), about)]
+    needed = sum([parcel for parcel, _ in parcels], units)
+    operations: list[Operation] = [
+        Amend(order.id, lines_of(needed or order.units), order.version, about)
+    ]
+    if units:
+        operations.append(SetMemo(order.id, memo.encode(), about))
+    if not needed:
+        released = msgspec.structs.replace(order.memo, is_released=True)
+        operations += [SetMemo(order.id, released.encode(), about), Release(order.id, about)]
+    for parcel, of_parcel in parcels:  # Goods that have left cannot be refused.
+        operations.append(FulfillLines(order.id, lines_of(parcel), as_happened(of_parcel, True)))
+    return operations
 
 
 async def waiting_orders(backend: Backend, location: str | None = None) -> list[WaitingOrder]:

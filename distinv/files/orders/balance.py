@@ -38,6 +38,8 @@ class OrderBalance:
     """The units of each sale, by seq."""
     open: Counter[str] = Factory(Counter)
     """Units of each SKU that open reservations will sell."""
+    reserved: Counter[LevelKey] = Factory(Counter)
+    """Units that wait in an import's own reservation. They are not among the `open` ones."""
     amended: Counter[LevelKey] = Factory(Counter)
     """Units that were taken back because the order had changed, or were cancelled and resold."""
     back: Counter[str] = Factory(Counter)

@@ -20,11 +20,9 @@ from distinv.api.history.latest import BriefEntry, brief_entries_since, full_ent
 from distinv.files.booking.marks import looks_marked
 from distinv.files.checking.preview import key_of
 from distinv.files.orders.balance import OrderBalance
-from distinv.files.orders.days import statuses_in
 from distinv.files.orders.ledger import BookedOrders
 from distinv.files.orders.order import PLANNED_SEQ, FileOrder, OrderPlan, TakeBack
 from distinv.files.orders.restocking import Restocking
-from distinv.files.orders.reversals import BookedOperation
 from distinv.files.orders.statuses import OrderStatuses
 from distinv.files.questions import answer
 from distinv.files.reading.import_rows import ImportRow
@@ -33,7 +31,6 @@ from distinv.files.timing.back_dated import is_rebooking
 from distinv.files.timing.moved import listed, span_of
 from distinv.files.timing.overwrites import overwrite_times
 from distinv.files.timing.spans import OPEN
-from distinv.files.words import status_key, words_for
 from distinv.inventory.protocol.level_key import LevelKey
 from distinv.inventory.protocol.reasons import RETURNED, TRANSFER, meaning_of
 from distinv.model import LedgerEntry, Question
@@ -82,6 +79,8 @@ class CameBack:
         for order, plan in planned:
             sales = [(row.sku, self._start_us(row)) for row in self.unsold_returns(order)]
             for back in plan.back:
+                if back.cause == "unshipped":
+                    continue
                 sold_us = self._sold_us(plan, back)
                 sales.append((back.sku, sold_us))
                 if self._restocking.is_removal(order, back):
@@ -159,7 +158,7 @@ class CameBack:
         # A file with a single status, such as WooCommerce's, no longer says "completed".
         if not any(map(self._statuses.is_cancelled_line, rows)):
             return False
-        return any(_has_left(sale) for sale in booked.sold_by if sale.seq == back.seq)
+        return any(sale.has_left for sale in booked.sold_by if sale.seq == back.seq)
 
     def ask_if_put_back(self, order: FileOrder, plan: OrderPlan) -> None:
         """Ask about the first item that the plan would add, although the stock may have it."""
@@ -167,7 +166,7 @@ class CameBack:
             return
         for back in plan.back:
             key = _item_key(order, back)
-            if key in self._answers or not self._changes_stock(back):
+            if key in self._answers or back.cause == "unshipped" or not self._changes_stock(back):
                 continue
             if cause := self._sign_of_putting_back(order, plan, back):
                 units = Counter[str]()
@@ -229,11 +228,6 @@ async def _increases(backend: Backend, since_us: Mapping[str, int]) -> list[Ledg
         found = await backend.run_each(search, list(since_us))
     rows = [row for rows in found for row in rows if row.delta > 0 and row.sku in since_us]
     return full_entries(rows)
-
-
-def _has_left(sale: BookedOperation) -> bool:
-    """Return whether the ledger shows that the goods of a sale were shipped."""
-    return sale.is_parcel or status_key(statuses_in(sale.day)) in words_for("status_picked").keys
 
 
 def _item_key(order: FileOrder, back: TakeBack) -> str:

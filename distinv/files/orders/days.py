@@ -51,6 +51,13 @@ def statuses_in(day: str) -> str:
     return day.partition("; ")[2]
 
 
+def says_shipped(day: str) -> bool:
+    """Return whether the statuses in a `day` show that the whole order had been shipped."""
+    words = statuses_in(day)
+    is_waiting = words_for("status_unshipped").occurs_in(words)
+    return not is_waiting and words_for("status_picked").occurs_in(words)
+
+
 @lru_cache(256)
 def _day_with_statuses(day: str, statuses: str) -> str:
     """Do the work of `day_of`. It is cached, because many orders have the same day."""

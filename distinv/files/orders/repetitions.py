@@ -13,12 +13,14 @@ from itertools import chain
 from typing import TypeAlias
 
 from attrs import frozen
+from msgspec.structs import replace
 
 from distinv._util.messages import Message
 from distinv.files.checking.preview import key_of
 from distinv.files.orders.first_pass import OrderPass
 from distinv.files.orders.order import FileOrder
 from distinv.files.orders.quantities import units_of
+from distinv.files.orders.stages import Sign, sign_of_line
 from distinv.files.orders.verdicts import Role, Verdict, status_question
 from distinv.files.questions import answer
 from distinv.files.reading.import_rows import ImportRow
@@ -51,12 +53,52 @@ class Repetitions:
         for listings in self._listings_by_item():
             if len(listings) == 1:
                 continue
-            most_complete, *others = sorted(listings, key=_most_complete_first)
+            most_complete, *others = sorted(listings, key=self._most_complete_first)
             if self._counts_once and _covers_locations(most_complete, others):
+                parcel = next(filter(self._has_left, others), None)
+                if parcel and not self._has_left(most_complete):
+                    others.remove(parcel)
+                    repeated.update(self._deduct(parcel, most_complete))
                 repeated.update(*others)
             else:
                 self._ask_whether_repeated(most_complete, others)
         self._ignore_repeated(repeated)
+
+    def _most_complete_first(self, listing: _Listing) -> tuple[object, ...]:
+        """Sort an item's listings by the most units ordered, then the most back, then if shipped.
+
+        The further criteria only make the choice independent of the sequence of the lines.
+
+        Only the first listing is booked, and in a log the fullest is most likely the latest state.
+        """
+        by_column = Counter[str]()
+        for row in listing:
+            by_column[row.column] += row.quantity
+        not_cancelled = by_column[""]
+        ordered = not_cancelled + by_column["cancelled_quantity"]
+        returned = by_column["returned_quantity"]
+        times = sorted([row.about.occurred_at_us or 0 for row in listing])
+        units = sorted(units_of(listing).items())
+        return -ordered, -returned, not_cancelled, not self._has_left(listing), times, units
+
+    def _has_left(self, listing: _Listing) -> bool:
+        verdict = self.verdicts[listing[0].line]
+        is_shipped = sign_of_line(verdict, has_removal_rule=False) is Sign.SHIPPED
+        return is_shipped and verdict.role == "sold"
+
+    def _deduct(self, parcel: _Listing, ordered: _Listing) -> list[ImportRow]:
+        """Keep a parcel with a part of the ordered units. Return the rows that it replaces."""
+        rows = self.order.rows.get("sold", [])
+        replaced = [row for row in parcel if row not in rows]
+        shipped = units_of([row for row in parcel if row in rows])
+        for row in ordered:
+            share = min(row.quantity, shipped[key_of(row)]) if row in rows else 0
+            shipped[key_of(row)] -= share
+            if share == row.quantity:
+                replaced.append(row)
+            elif share:
+                rows[rows.index(row)] = replace(row, quantity=row.quantity - share)
+        return replaced
 
     def _ask_whether_repeated(self, most_complete: _Listing, others: Sequence[_Listing]) -> None:
         lines = sorted({row.line for row in chain(most_complete, *others)})
@@ -141,23 +183,6 @@ def _covers_locations(listing: _Listing, others: Sequence[_Listing]) -> bool:
     """
     locations = {row.location for row in listing}
     return all(row.location in locations for row in chain(*others))
-
-
-def _most_complete_first(listing: _Listing) -> tuple[object, ...]:
-    """Sort the listings of an item: first by the most units ordered, then by the most back.
-
-    The further criteria only make the choice independent of the sequence of the lines.
-
-    Only the first listing is booked, and in a log the fullest one is most likely the latest state.
-    """
-    by_column = Counter[str]()
-    for row in listing:
-        by_column[row.column] += row.quantity
-    not_cancelled = by_column[""]
-    ordered = not_cancelled + by_column["cancelled_quantity"]
-    returned = by_column["returned_quantity"]
-    times = sorted([row.about.occurred_at_us or 0 for row in listing])
-    return -ordered, -returned, not_cancelled, times, sorted(units_of(listing).items())
 
 
 def _repeated_question(order: FileOrder, sku: str, covers_locations: bool) -> Question:

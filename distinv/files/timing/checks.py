@@ -13,6 +13,7 @@ from distinv.files.booking.importing import MOVEMENT_KINDS, Import, RunOptions
 from distinv.files.orders.booking import OrderBooking
 from distinv.files.reading.table import Table
 from distinv.files.timing.back_dated import BookedSpans
+from distinv.files.timing.departures import Departures
 from distinv.files.timing.exported import skip_unedited_figures
 from distinv.files.timing.figures import check_figures
 from distinv.files.timing.moved import MovementCheck, begin_undated_sales
@@ -71,15 +72,18 @@ class TimeChecks:
         booking = self._booking
         if self._may_book and run.kind in MOVEMENT_KINDS:
             returns = []
+            departures = Departures()
             if isinstance(booking, OrderBooking):
                 returns = booking.undated_returns()
+                departures = booking.departures()
             else:
                 await booking.find_sent_batches()
-            check = MovementCheck(self._backend, self._table, booking.datable_movements, returns)
+            movements = booking.datable_movements
+            check = MovementCheck(self._backend, self._table, movements, returns, departures)
             await check.run(self._lists, happened=run.happened)
             self._movements = check
-        if isinstance(booking, OrderBooking):
-            await booking.check_included()
+            if isinstance(booking, OrderBooking):
+                booking.sightings.ask()
 
     async def before_sending(self) -> None:
         """Book what the answers have said about earlier imports."""

@@ -44,17 +44,17 @@ def meaning_of(column: TimeColumn) -> DateMeaning:
 
 def is_departure(column: TimeColumn) -> bool:
     """Return whether a column says when orders were shipped. Its empty cells mean "not yet"."""
-    return column.table.kind == "orders" and _names_departure(column.heading)
+    return column.table.kind == "orders" and names_departure(column.heading)
 
 
-def _names_departure(heading: str) -> bool:
+def names_departure(heading: str) -> bool:
     return words_for("time_of_departure").matches(heading.partition("(")[0])
 
 
 def open_columns(table: Table) -> list[TimeColumn]:
     """Return the columns that could date the lines, and about which nobody has decided."""
     columns = {column.label: column for column in time_columns(table)}
-    shipped = [label for label in table.layout.columns if _names_departure(label)]
+    shipped = [label for label in table.layout.columns if names_departure(label)]
     if table.kind == "orders" and not columns.keys() >= set(shipped):
         # A second search keeps an empty column from taking the times of day of another.
         for column in time_columns(table, shipped):

@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 from functools import partial
 from itertools import chain, pairwise
 from math import ceil
-from typing import TypeAlias
+from typing import Any, TypeAlias
 
 from distinv._util.messages import Message
 from distinv.api.arguments import time_us_of
@@ -24,13 +24,16 @@ from distinv.files.reading.table import Table
 from distinv.files.reporting import can_report
 from distinv.files.timing.choices import answers_for
 from distinv.files.timing.dating import Reading, readings_of
-from distinv.files.timing.headings import DateMeaning, is_departure, meaning_of, open_columns
+from distinv.files.timing.departures import Departures
+from distinv.files.timing.headings import DateMeaning, meaning_of, open_columns
 from distinv.files.timing.overwrites import EarlierLists
 from distinv.files.timing.spans import (
+    ALL_ORDERS,
     BELIEVED_US,
     DAY_US,
     NEW_RETURNS,
     OPEN,
+    ORDER_OF,
     PARTLY,
     RETURN_OF,
     UNDATED,
@@ -45,6 +48,8 @@ from distinv.model import Answer, Question, datetime_of
 
 MOVED = "moved"
 """The kind of the question."""
+LEFT_BEFORE_COUNT = "left_before_count"
+"""Its kind for one order, whose reference is the subject. The first answer is yes, the next no."""
 _SAME_EVENING_US = DAY_US // 2
 """A more recent import may be another part of the same report, and so does not begin its span."""
 _USUAL_GAP_US = 8 * DAY_US
@@ -122,9 +127,11 @@ class MovementCheck:
         table: Table,
         movements: Movements,
         returns: Sequence[tuple[ImportRow, Span]],
+        departures: Departures,
     ) -> None:
         """`returns` has the goods whose spans are not those of their lines."""
         self._returns = returns
+        self._departures = departures
         self._backend = backend
         self._table = table
         self._spans = table.spans
@@ -140,7 +147,7 @@ class MovementCheck:
         counts = await latest_counts(backend, sorted(starts_us)) | lists.counts
         await lists.ask(starts_us, counts)
         self._counted_us = {level: count.time_us for level, count in counts.items()}
-        if counts:
+        if counts or self._departures.absent:
             await backend.run_blocking(self._ask_about_columns)
             await backend.run_blocking(partial(self._ask_about_spans, lists, happened=happened))
 
@@ -163,7 +170,7 @@ class MovementCheck:
             spans = [own_span(row) for row in rows]
             shared = min([span for span in spans if span.name != UNDATED], default=None)
             for row, span in zip(rows, spans, strict=True):
-                is_blank = span.name == UNDATED or span.start_us == OPEN
+                is_blank = not row.is_placed and (span.name == UNDATED or span.start_us == OPEN)
                 if row.quantity:
                     yield row, shared if shared and is_blank else span
 
@@ -185,7 +192,7 @@ class MovementCheck:
         used: Reading | None = self._table.reading
         if self._table.options.occurred_at is not None or (used and used.is_chosen):
             return
-        if self._table.heading_for("occurred_at"):
+        if self._table.heading_for("occurred_at") or self._departures.are_placed:
             return
         columns = open_columns(self._table)
         readings = [each for column in columns for each in readings_of(column)]
@@ -201,12 +208,6 @@ class MovementCheck:
             "some items were counted around the dates in this file, so the stock depends on which "
             "date says when the goods moved"
         )
-        if any(map(is_departure, columns)):
-            text = Message(
-                "{question}. Choose the shipping date if the count included the goods of unshipped "
-                "orders, and the order date if it left them out",
-                question=text,
-            )
         raise asking(Question("time", columns[0].label, text, tuple(answers)))
 
     def _is_rival(self, reading: Reading, used: Reading | None) -> bool:
@@ -235,6 +236,9 @@ class MovementCheck:
         inside: defaultdict[str, dict[LevelKey, int]] = defaultdict(dict)
         spans: dict[str, Span] = {}
         recent_us = 0
+        for span, counts in self._departures.absent.items():
+            inside[span.name].update(counts)
+            spans[span.name] = span
         for row, written in chain(self._rows(), self._returns):
             counted_us = self._counted_us.get(key_of(row))
             if counted_us is None:
@@ -245,12 +249,23 @@ class MovementCheck:
                 spans[span.name] = span
             elif span.end_us < counted_us:
                 lists.check_earlier_row(key_of(row))
-                recent_us = max(recent_us, self._spans.booking_time_us(written) or 0)
+                if row.about.reference not in self._departures.reserved:
+                    recent_us = max(recent_us, self._spans.booking_time_us(written) or 0)
         if inside:
-            raise asking(*[self._question(spans[name], inside[name]) for name in sorted(inside)])
+            raise asking(*self._questions(spans, inside))
         wait_us = recent_us + BELIEVED_US - self._spans.now_us
         if wait_us > 0 and not happened:
             raise asking(self._too_recent(wait_us))
+
+    def _questions(
+        self, spans: Mapping[str, Span], inside: Mapping[str, Mapping[LevelKey, int]]
+    ) -> Iterator[Question]:
+        orders = {name: inside[name] for name in inside if name.startswith(ORDER_OF)}
+        for name in sorted(inside.keys() - orders):
+            yield self._question(spans[name], inside[name])
+        common = self._answers_for_all(orders)
+        for name in sorted(orders, key=spans.__getitem__):
+            yield self._order_question(spans[name], orders[name], common)
 
     def _question(self, span: Span, counted_us: Mapping[LevelKey, int]) -> Question:
         skus = sorted({sku for sku, _ in counted_us})
@@ -278,6 +293,41 @@ class MovementCheck:
             Answer(partly.label, {"moved": {span.name: PARTLY}}),
         ]
         return Question(MOVED, span.name, text, tuple(answers))
+
+    def _order_question(
+        self, span: Span, counted_us: Mapping[LevelKey, int], common: Sequence[Answer]
+    ) -> Question:
+        reference = span.name.removeprefix(ORDER_OF)
+        times_us = sorted(set(counted_us.values()))
+        text = Message(
+            "order {reference!r} may have left before or after the count of {skus} at {time}",
+            reference=reference,
+            skus=listed(sorted({sku for sku, _ in counted_us})),
+            time=self._spans.shown(times_us[0]),
+        )
+        before, after, *between = self._sides(span.name, times_us)
+        answers = [
+            Answer(Message("treat its goods as gone before the count"), before.options),
+            Answer(Message("treat its goods as counted on the shelf"), after.options),
+            *between,
+            *common,
+        ]
+        if span not in self._departures.absent:
+            answers += self._hours(span, times_us)
+        return Question(LEFT_BEFORE_COUNT, reference, text, tuple(answers))
+
+    def _answers_for_all(self, orders: Mapping[str, Mapping[LevelKey, int]]) -> list[Answer]:
+        answers = list(self._departures.lasting_answers)
+        if len(orders) < 2:
+            return answers
+        times_us = [time_us for counted_us in orders.values() for time_us in counted_us.values()]
+        before = written_answer(before_us=min(times_us))
+        after = written_answer(after_us=max(times_us))
+        return [
+            answer(Message("treat all these orders as gone"), moved={ALL_ORDERS: before}),
+            answer(Message("treat all these orders as counted"), moved={ALL_ORDERS: after}),
+            *answers,
+        ]
 
     def _sides(self, name: str, times_us: Sequence[int]) -> Iterator[Answer]:
         shown = self._spans.shown
@@ -333,6 +383,11 @@ class MovementCheck:
         label = Message("book them now, because they have moved at exactly these times")
         answers = (answer(label, happened=True),) if can_report(self._backend) else ()
         return Question("happened", "", text, answers)
+
+
+def ticked_answer(options: Mapping[str, Any], *, gone: int, total: int) -> Answer:
+    """Return the combined answer to the questions about several orders."""
+    return Answer(Message("{count} of {total} orders had left", count=gone, total=total), options)
 
 
 def _lines_of(span: Span) -> Message:

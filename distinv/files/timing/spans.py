@@ -27,12 +27,18 @@ NEW_RETURNS = "returns"
 """The name of the span of the undated returns whose sales are new too, as in a first export."""
 RETURN_OF = "return:"
 """The start of the name of any other undated return's span. The order's reference follows."""
+ORDER_OF = "order:"
+"""The start of the name of the span in which an order has left. Its reference follows."""
+ALL_ORDERS = "orders"
+"""The key of `moved` for each order that has no answer of its own, as far as its span allows."""
 PARTLY = "partly"
 OPEN = 1 << 62
 """The end of a span that lasts until the booking. Only the servers know that time exactly."""
 DAY_US = 86_400 * SECOND
 UNDATED_NOTE_US = 14 * DAY_US
 """A delivery or an adjustment without a date is assumed to be imported within this time."""
+USUAL_WAIT_US = 14 * DAY_US
+"""Nearly every order is shipped within this time."""
 BELIEVED_US = GRACE_US + 5 * SECOND
 """The age from which the servers believe a time, with a margin for this machine's clock."""
 _HOURS = re.compile(r"(\d\d?):([0-5]\d)-(\d\d?):([0-5]\d)")
@@ -190,11 +196,23 @@ class Spans:
             return span
         if span not in self._narrowed:
             trimmed = self.hours.trim(span, self.now_us, self.zone) if self.hours else span
-            answered = answered_span(self.answers.get(span.name, PARTLY))
-            end_us = min(max(trimmed.end_us, answered.start_us), answered.end_us)
-            start_us = min(max(trimmed.start_us, answered.start_us), end_us)
-            self._narrowed[span] = Span(start_us, end_us, span.name)
+            self._narrowed[span] = self.answered(trimmed)
         return self._narrowed[span]
+
+    def answered(self, span: Span) -> Span:
+        """Apply the answer about this span."""
+        answered = answered_span(self._answer_about(span))
+        end_us = min(max(span.end_us, answered.start_us), answered.end_us)
+        start_us = min(max(span.start_us, answered.start_us), end_us)
+        return Span(start_us, end_us, span.name)
+
+    def _answer_about(self, span: Span) -> str:
+        if span.name not in self.answers and span.name.startswith(ORDER_OF):
+            text = self.answers.get(ALL_ORDERS, PARTLY)
+            common = answered_span(text)
+            if common.start_us <= span.end_us and span.start_us <= common.end_us:
+                return text
+        return self.answers.get(span.name, PARTLY)
 
     def booking_time_us(self, span: Span) -> int | None:
         """Return the time at which to book a span, or None for the servers' present.
@@ -204,7 +222,7 @@ class Spans:
         span = self.narrowed(span)
         if span.end_us == OPEN:
             return None
-        if span.end_us == self.open_end_us and span.name not in self.answers:
+        if span.end_us == self.open_end_us and self._answer_about(span) == PARTLY:
             return span.end_us
         return max(span.start_us, min(span.end_us, self.now_us - BELIEVED_US))
 

@@ -193,10 +193,10 @@ async def table(visit: Visit) -> FilteredRows:
 
     headings = [_("SKU"), _("Name"), _("Unit")]
     if chosen.show == "all":
-        headings += [_("On hand"), _("Reserved"), _("Backordered"), _("Available")]
+        headings += [_("On hand"), _("Reserved"), _("Awaiting shipment"), _("Available")]
         headings += [_("Reorder point"), _("Location")]
         return FilteredRows("stock", headings + oversold_headings, cooperatively(levels()))
-    headings += [_("Available at all locations"), _("Backordered"), _("Reorder point")]
+    headings += [_("Available at all locations"), _("Awaiting shipment"), _("Reorder point")]
     return FilteredRows(
         f"stock-{chosen.show}", headings + oversold_headings, cooperatively(shortages())
     )

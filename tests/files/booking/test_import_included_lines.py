@@ -11,7 +11,7 @@ from distinv.api.backend import backend_of
 from distinv.files.reviewing.review import confirmed
 from distinv.files.timing import overwrites
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("paid_at_till")]
 
 ORDERS = "reference,sku,quantity,returned_quantity,status"
 DATED = "reference,sku,quantity,occurred_at"

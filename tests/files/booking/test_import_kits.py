@@ -10,7 +10,7 @@ import pytest
 
 from distinv import InventoryStore
 
-pytestmark = pytest.mark.usefixtures("current_files")
+pytestmark = pytest.mark.usefixtures("current_files", "paid_at_till")
 
 KITS = {"CASE": {"CAN": 24}, "A-SET": {"CAN": 2, "CUP": 1}}
 PARTS = "CAN", "CUP", "POT"

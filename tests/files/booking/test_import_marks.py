@@ -15,7 +15,7 @@ from distinv import ImportReport, calls
 from distinv.files.booking.marks import DocumentMark, ImportMark, read_mark
 from distinv.files.orders.ledger import order_key
 
-pytestmark = pytest.mark.usefixtures("current_files")
+pytestmark = pytest.mark.usefixtures("current_files", "paid_at_till")
 
 AMENDED = ["order changed", "order changed by phone", "order changed; import shop"]
 

@@ -12,7 +12,7 @@ from support.sweeps import sweep
 
 from distinv import AnswerNeeded, InvalidRequest, Line, Rejected
 
-pytestmark = pytest.mark.usefixtures("current_files")
+pytestmark = pytest.mark.usefixtures("current_files", "paid_at_till")
 
 SKUS = ("MUG", "CUP", "JUG")
 LOCATIONS = ("main", "shed")

@@ -11,7 +11,7 @@ from support.sweeps import sweep
 
 from distinv import AnswerNeeded, PermissionDenied
 
-pytestmark = pytest.mark.usefixtures("current_files")
+pytestmark = pytest.mark.usefixtures("current_files", "paid_at_till")
 
 RETURNS = "reference,sku,quantity,returned_quantity"
 PLAIN = "reference,sku,quantity"

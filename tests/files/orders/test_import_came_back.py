@@ -80,7 +80,7 @@ def test_lost_parcel_needs_no_time(shop, load):
 def test_order_that_is_first_seen_as_returned_asks_about_a_count(shop, load, counted, side):
     shop.at(10).count_mugs(counted)
     shop.at(12)
-    load(RETURNED, answers=[side])
+    load(RETURNED, answers=[side], moved={"order:1": f"before {hour(10).isoformat()}"})
     load(RETURNED)
     assert shop.mugs == 20
 

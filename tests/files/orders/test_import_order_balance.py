@@ -22,6 +22,8 @@ from support.sweeps import sweep
 
 from distinv import Layout, calls
 
+pytestmark = pytest.mark.usefixtures("paid_at_till")
+
 
 @pytest.fixture
 def shop(tmp_path: Path) -> Iterator[OrderImportStore]:

@@ -11,6 +11,8 @@ from support.files.order_imports import WEEKS_US, OrderImportStore, counts
 
 from distinv.model import datetime_of
 
+pytestmark = pytest.mark.usefixtures("paid_at_till")
+
 
 @pytest.fixture
 def shop(tmp_path: Path) -> Iterator[OrderImportStore]:

@@ -28,6 +28,8 @@ from distinv.credentials import make_claims
 from distinv.errors import InvalidRequest
 from distinv.files.orders import ledger as order_ledger
 
+pytestmark = pytest.mark.usefixtures("paid_at_till")
+
 
 @pytest.fixture
 def shop(tmp_path: Path) -> Iterator[OrderImportStore]:
@@ -54,7 +56,7 @@ def test_statuses_decide_what_is_sold(
 ASKED = {
     "unknown": ("1,A,2,zzz", "zzz", [0, 2, 0, None]),
     "negated": ("1,A,2,cancellation_refused", "cancellation refused", [0, 2, 0, None]),
-    "open": ("1,A,2,pending", "pending", [0, 2]),
+    "open": ("1,A,2,open", "open", [0, 2]),
     "refunded": ("1,A,2,refunded", "refunded", [2, 0]),
     "partly refunded": ("1,A,2,partially_refunded", "partially refunded", [2]),
     "refund line": ("1,A,2,sale 1,A,1,refund", "refund", [2, 1]),
@@ -77,16 +79,16 @@ def test_unclear_status_is_asked_about(tmp_path: Path, case: tuple[str, str, lis
         with OrderImportStore(tmp_path) as shop:
             asked = [each.kind for each in shop.load(STATUS, rows, **answer.options).questions]
             assert asked == (["unmatched_return"] if sold is None else [])
-            assert shop.sold()[0] == (sold or 0)
+            assert shop.sold()[0] + shop.waiting()[0] == (sold or 0)
 
 
 @pytest.mark.slow
 def test_answer_applies_only_to_the_column_in_question(shop: OrderImportStore) -> None:
-    headings, rows = f"{PLAIN},Payment,Dispatch", "1,A,1,paid,pending 2,B,1,pending,pending"
+    headings, rows = f"{PLAIN},Payment,Dispatch", "1,A,1,paid,open 2,B,1,open,open"
     columns = {"Payment": "status", "Dispatch": "status"}
     (question,) = shop.load(headings, rows, columns=columns).questions
     shop.load(headings, rows, columns=columns, **question.answers[0].options)
-    assert (question.subject, shop.sold()) == ("Payment: pending", [1, 0, 0])
+    assert (question.subject, shop.waiting()) == ("Payment: open", [1, 0, 0])
 
 
 @pytest.mark.slow

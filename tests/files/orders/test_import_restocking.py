@@ -1,4 +1,4 @@
-"""Orders that wait for picking while their items are counted."""
+"""Orders that were subtracted before they were picked, while their items are counted."""
 
 import csv
 
@@ -8,7 +8,7 @@ from support.files.text_imports import write_lines
 
 from distinv import Layout
 
-pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("current_files")]
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("current_files", "paid_at_till")]
 
 RESTOCK = {"counted_cancellations": "restock"}
 PAID = "3,,paid,"
@@ -199,26 +199,6 @@ def test_restocking_survives_an_open_stocktake(shop, load, is_entered_late):
         shop.record_count(count, {"MUG": 17}, occurred_at=hour(10))
     shop.at(12).apply_count(count)
     assert shop.mugs == 20
-
-
-@pytest.mark.parametrize(
-    ("statuses", "counted", "warns"),
-    [
-        ("wc-processing,", 10, True),
-        ("bezahlt,", 10, True),
-        ("paid,unfulfilled", 10, True),
-        ("paid,unfulfilled", 7, False),
-        ("paid,shipped", 10, False),
-        ("completed,", 10, False),
-        ("sale,", 10, False),
-        (",", 10, False),
-    ],
-)
-def test_unpicked_order_before_a_count_gets_a_doubt(shop, load, statuses, counted, warns):
-    shop.at(counted).count_mugs(20)
-    report = load(11, f"3,,{statuses}", "line status")
-    assert ["too high" in each.text for each in report.doubts] == [True] * warns
-    assert load(12, f"3,,{statuses}", "line status").doubts == ()
 
 
 @pytest.mark.parametrize(("cells", "counted"), [(CANCELLED, 20), ("1,,paid,", 19)])

@@ -19,6 +19,7 @@ SHOPIFY = (
     "Lineitem requires shipping,Lineitem fulfillment status"
 )
 WAITING = "#1,paid,unfulfilled,,2,A,true,pending #1,,,,3,B,true,pending"
+SUBTRACTED = "#1,A,2 #1,B,3"
 WITHOUT_A = "#1,paid,fulfilled,,2,A,true,pending #1,,,,3,B,true,fulfilled"
 SHIPPED = "#1,paid,fulfilled,,2,A,true,fulfilled #1,,,,3,B,true,fulfilled"
 TIME = "2099-03-02_10:00:00_+0100"
@@ -53,7 +54,7 @@ def count(shop: OrderImportStore, **units: int) -> None:
         ("#1,paid,fulfilled,,2,A,true,fulfilled #1,,,,2,A,true,pending", [2, 0, 0]),
         (f"{WITHOUT_A} #1,,,,1,C,false,pending", [0, 3, 1]),
         (f"{WITHOUT_A} #1,,,,1,C,FALSE,pending #1,,,,1,GONE,true,pending", [0, 3, 1]),
-        (f"{WITHOUT_A} #2,paid,partial,,1,A,true,fulfilled #2,,,,1,C,true,pending", [1, 3, 1]),
+        (f"{WITHOUT_A} #2,paid,partial,,1,A,true,fulfilled #2,,,,1,C,true,pending", [1, 3, 0]),
         (f"{WITHOUT_A} #2,paid,fulfilled,,1,C,true,pending", [0, 3, 1]),
     ],
     ids=["first", "last", "added again", "no shipping", "no item", "partial", "all pending"],
@@ -82,19 +83,19 @@ def test_removed_line_is_sold_if_the_user_says_so(shop: OrderImportStore) -> Non
 
 
 @pytest.mark.parametrize("options", [{}, RESTOCK])
-def test_booked_removed_line_is_put_back_once(
-    shop: OrderImportStore, options: dict[str, Any]
-) -> None:
-    shop.load(SHOPIFY, WAITING)
+@pytest.mark.parametrize("first", [(SHOPIFY, WAITING), (PLAIN, SUBTRACTED)])
+def test_booked_removed_line_is_put_back_once(shop, options, first):
+    shop.load(*first)
     for _ in range(2):
         report = shop.load(SHOPIFY, WITHOUT_A, **options)
         assert (report.errors, report.doubts, shop.sold()) == ((), (), [0, 3, 0])
+        assert shop.waiting() == [0, 0, 0]
 
 
 @pytest.mark.parametrize("options", [{}, RESTOCK])
 @pytest.mark.parametrize(("counted", "truth"), [(98, 0), (100, 1)])
 def test_removed_line_asks_whether_a_count_has_its_goods(shop, options, counted, truth):
-    shop.load(SHOPIFY, WAITING)
+    shop.load(PLAIN, SUBTRACTED)
     count(shop, A=counted)
     (question,) = shop.load(SHOPIFY, WITHOUT_A, **options).questions
     shop.load(SHOPIFY, WITHOUT_A, **options, **question.answers[truth].options)
@@ -105,7 +106,7 @@ def test_removed_line_asks_whether_a_count_has_its_goods(shop, options, counted,
 @pytest.mark.parametrize("options", [{}, RESTOCK])
 @pytest.mark.parametrize(("listed", "truth"), [(98, 0), (100, 1)])
 def test_removed_line_asks_whether_a_stock_list_has_its_goods(shop, options, listed, truth):
-    shop.load(SHOPIFY, WAITING)
+    shop.load(PLAIN, SUBTRACTED)
     shop.wait(3_600)
     send_overwrite(shop, "A", listed)
     (question,) = shop.load(SHOPIFY, WITHOUT_A, **options).questions

@@ -15,7 +15,7 @@ from distinv import AnswerNeeded, InventoryStore, Question
 from distinv.files.suggesting.evidence import CHUNK_ROWS
 from distinv.files.suggesting.systems import systems
 
-pytestmark = pytest.mark.usefixtures("current_files")
+pytestmark = pytest.mark.usefixtures("current_files", "paid_at_till")
 
 START = {"CUP": 50, "JUG": 50, "CUP@harbour": 50}
 

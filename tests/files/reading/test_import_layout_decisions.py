@@ -13,7 +13,7 @@ from attrs import evolve
 from distinv import AnswerNeeded, ImportReport, InvalidRequest, InventoryStore, Layout
 from distinv.files.parsing import workbook
 
-pytestmark = pytest.mark.usefixtures("current_files")
+pytestmark = pytest.mark.usefixtures("current_files", "paid_at_till")
 
 File = str | bytes | list[str]
 """The content of a file, or the names of a workbook's sheets."""

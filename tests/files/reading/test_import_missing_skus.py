@@ -6,7 +6,7 @@ import pytest
 
 from distinv import AnswerNeeded, InventoryStore, Layout
 
-pytestmark = pytest.mark.usefixtures("current_files")
+pytestmark = pytest.mark.usefixtures("current_files", "paid_at_till")
 
 BY_NAME = {"missing_skus": "name"}
 STOCK = "Handle,Title,Option1 Name,Option1 Value,Option2 Value,SKU,Location,On hand (current)\n"

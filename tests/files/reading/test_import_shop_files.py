@@ -15,7 +15,7 @@ from distinv import AnswerNeeded
 from distinv.errors import InvalidRequest
 from distinv.model import LevelChange
 
-pytestmark = pytest.mark.usefixtures("current_files")
+pytestmark = pytest.mark.usefixtures("current_files", "paid_at_till")
 
 
 def stock_up(store: CheckedStore) -> None:

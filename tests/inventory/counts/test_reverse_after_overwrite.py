@@ -13,6 +13,8 @@ from distinv.inventory.ledger.ledger_table import LedgerTable
 from distinv.inventory.protocol.rejections import Reason
 from distinv.sync import Till
 
+pytestmark = pytest.mark.usefixtures("paid_at_till")
+
 
 @pytest.fixture(params=["by the chain", "by the scan"])
 def history(request, monkeypatch):

@@ -34,6 +34,9 @@ class OrderImportStore(ClockedStore):
     def sold(self) -> list[int]:
         return [100 - self.level(sku).on_hand for sku in "ABC"]
 
+    def waiting(self) -> list[int]:
+        return [self.level(sku).waiting for sku in "ABC"]
+
 
 def counts(report: ImportReport) -> tuple[int, int, int]:
     assert report.errors == ()
@@ -54,7 +57,7 @@ UNDERSTOOD = {
     "Shopify": (
         "Name,Financial Status,Fulfillment Status,Lineitem quantity,Lineitem sku,"
         "Lineitem fulfillment status,Cancelled at",
-        "#1,paid,unfulfilled,2,A,pending, #1,,,1,B,pending, #2,refunded,restocked,1,C,pending, "
+        "#1,paid,fulfilled,2,A,fulfilled, #1,,,1,B,fulfilled, #2,refunded,restocked,1,C,pending, "
         "#2,,,1,A,pending, #3,refunded,unfulfilled,1,C,pending,2026-03-02_10:00:00_+0100",
         [2, 1, 0],
     ),

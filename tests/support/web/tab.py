@@ -61,7 +61,7 @@ class Tab:
 
     def choice(self, label):
         """Return the field of the radio button whose label contains this text."""
-        pattern = rf'name="(answer-\d+)" value="(\d+)">\s*<span>[^<]*{label}'
+        pattern = rf'name="(answer-\w+)" value="(\w+)">\s*<span>[^<]*{label}'
         return dict([re.search(pattern, html.unescape(self.html)).groups()])
 
     async def confirm_further_goods(self):

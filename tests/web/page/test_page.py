@@ -122,11 +122,14 @@ async def test_waiting_units_are_shown_only_while_a_backorder_waits(shop):
     order = await shop.client.backorder({"MUG": 7})
     await shop.client.amend(order, {"MUG": 8})
     item = cells(await shop.text(MUG, if_none_match=version), "levels")
-    assert item == [["Location", "On hand", "Reserved", "Backordered"], ["main", "5", "0", "8"]]
+    assert item == [
+        ["Location", "On hand", "Reserved", "Awaiting shipment"],
+        ["main", "5", "0", "8"],
+    ]
     overview = await shop.text("/")
     assert cells(overview, "articles")[2] == ["Blue mug MUG Sold out", "5", "0", "8", "0"]
-    assert re.findall(r"</time> · ([\w ]+)", overview)[:2] == ["Order changed", "Backordered"]
-    assert "Vorbestellt" in await shop.text(MUG, accept_language="de")
+    assert re.findall(r"</time> · ([\w ]+)", overview)[:2] == ["Order changed", "Awaiting shipment"]
+    assert "Wartet auf Versand" in await shop.text(MUG, accept_language="de")
     await shop.client.receive({"MUG": 4})
     assert cells(await shop.text("/"), "articles")[2] == ["Blue mug MUG", "9", "0", "8", "1"]
     await shop.client.commit(order)

@@ -20,7 +20,7 @@ from distinv.web.page import upload_steps
 
 pytestmark = [pytest.mark.anyio, pytest.mark.slow]
 
-QUESTION = "Which dates apply?"
+QUESTION = "Had these orders left when you counted?"
 BOOK = "Book the file"
 ISO = "%Y-%m-%d %H:%M:%S %z"
 ORDERS = 20
@@ -49,13 +49,14 @@ EXPORTS = {
         "#{n},paid,{sold},fulfilled,{sent},{sold},1,Tip,,\n"
         "#{n},,,,,{sold},2,Mug,MUG,\n#{n},,,,,{sold},1,Cup,CUP,",
     ),
-    "Shopify, unfulfilled": Export(
-        SHOPIFY, SHOPIFY_ORDER.replace("fulfilled,{sent}", "unfulfilled,"), answer="Created at"
+    "Shopify, without a shipping date": Export(
+        SHOPIFY, SHOPIFY_ORDER.replace("{sent}", ""), answer="orders as gone"
     ),
     "Zoho": Export(
         "Order Date,Expected Shipment Date,SalesOrder Number,Status,SKU,QuantityOrdered",
         "{sold},{sent},SO-{n},fulfilled,MUG,2\n{sold},{sent},SO-{n},fulfilled,CUP,1",
         "%Y-%m-%d",
+        answer="orders as gone",
     ),
     "Square": Export(
         "Date,Time,Item,Qty,Price Point Name,SKU,Gross Sales,Transaction ID,Event Type,Location",
@@ -68,6 +69,7 @@ EXPORTS = {
         "amazon-order-id,purchase-date,last-updated-date,order-status,sku,quantity",
         "302-{n},{sold},{sent},Shipped,MUG,2\n302-{n},{sold},{sent},Shipped,CUP,1",
         "%Y-%m-%dT%H:%M:%S%z",
+        answer="orders as gone",
     ),
     "eBay": Export(
         "Sales record number,Order number,Item number,Custom label,Quantity,Sale date,"
@@ -175,7 +177,7 @@ async def test_last_months_orders_leave_the_stock_as_listed(client, tab, name, c
 TRUE_ANSWERS = (
     "every line at",
     "each line",
-    "Created at",
+    "orders as gone",
     "dates under .{1,5}Zorp",
     "true now",
     "them after",
@@ -273,48 +275,93 @@ async def count_mugs(client, days_ago=5):
     await client.set_on_hand("MUG", 30, reason="count", force=True, occurred_at=ago(days_ago))
 
 
-@pytest.mark.parametrize(("label", "units"), [("Order date", 8), ("Ship date", 14)])
-async def test_each_answer_subtracts_the_orders_that_follow_the_count(client, tab, label, units):
+UNDATED = "Order,Order date,Status,SKU,Quantity\n"
+"""The headings of a file that does not say when its orders were completed."""
+
+
+def completed(number, quantity, *, ordered):
+    return f"{number},{ago(ordered):{ISO}},completed,MUG,{quantity}\n"
+
+
+MAYBE_COUNTED = completed("B", 2, ordered=6)
+
+
+async def stock(client):
+    level = await client.level("MUG")
+    return level.on_hand, level.waiting
+
+
+async def test_shipping_dates_settle_the_side_of_a_count(client, tab):
     await count_mugs(client)
     text = await preview(tab, HEADINGS + BEFORE_COUNT + AROUND_COUNT + NOT_SHIPPED + AFTER_COUNT)
+    assert "Questions" not in text
+    await tab.press(BOOK)
+    assert await stock(client) == (20, 4)
+
+
+@pytest.mark.parametrize(("label", "units"), [("orders as gone", 8), ("orders as counted", 11)])
+async def test_each_answer_subtracts_the_orders_that_follow_the_count(client, tab, label, units):
+    await count_mugs(client)
+    others = completed("A", 1, ordered=8) + completed("D", 8, ordered=3)
+    text = await preview(tab, UNDATED + MAYBE_COUNTED + others)
     assert text.count(QUESTION) == 1
     await choose(tab, label)
     await tab.press(BOOK)
     assert await client.available("MUG") == 30 - units
 
 
-@pytest.mark.parametrize("line", [AROUND_COUNT, NOT_SHIPPED], ids=["later", "empty"])
-async def test_released_form_cannot_book_while_the_question_is_open(client, tab, line):
+async def test_partly_shipped_order_subtracts_each_line_at_its_own_time(client, tab):
     await count_mugs(client)
-    await preview(tab, HEADINGS + BEFORE_COUNT + AFTER_COUNT + line)
+    await preview(tab, HEADINGS + order("A", 4, ordered=8, shipped=None) + BEFORE_COUNT)
+    await tab.press(BOOK)
+    assert await stock(client) == (30, 4)
+    await preview(tab, HEADINGS + order("A", 4, ordered=8, shipped=2) + BEFORE_COUNT)
+    await tab.press(BOOK)
+    assert await stock(client) == (26, 0)
+
+
+async def test_partly_shipped_order_opens_the_question(client, tab):
+    await count_mugs(client)
+    headings = HEADINGS.replace("\n", ",Line status\n")
+    lines = order("A", 4, ordered=8, shipped=None) + BEFORE_COUNT
+    assert QUESTION in await preview(tab, headings + lines.replace("\n", ",shipped\n"))
+    assert BOOK not in tab.text
+    await choose(tab, "Only the ticked")
+    await tab.press(BOOK)
+    assert await stock(client) == (26, 0)
+
+
+async def test_released_form_cannot_book_while_the_question_is_open(client, tab):
+    await count_mugs(client)
+    await preview(tab, UNDATED + MAYBE_COUNTED)
     assert QUESTION in await tab.post(tab.path, action="book", revision="1")
     assert await client.available("MUG") == 30
 
 
-@pytest.mark.parametrize(("saved", "units"), [("Order date", 8), ("Ship date", 14)])
-async def test_saved_answer_holds_for_the_next_file(client, tab, saved, units):
+async def test_saved_answer_holds_for_the_next_file(client, tab):
     await count_mugs(client)
-    await preview(tab, HEADINGS + AROUND_COUNT)
-    await choose(tab, saved)
+    await preview(tab, UNDATED + MAYBE_COUNTED)
+    await choose(tab, "as at a till")
     await tab.press(BOOK)
-    assert QUESTION not in await preview(tab, HEADINGS + AROUND_COUNT + NOT_SHIPPED + AFTER_COUNT)
+    others = completed("C", 4, ordered=7) + completed("D", 8, ordered=3)
+    assert QUESTION not in await preview(tab, UNDATED + MAYBE_COUNTED + others)
     await tab.press(BOOK)
-    assert await client.available("MUG") == 30 - units
+    assert await client.available("MUG") == 22
 
 
 async def test_another_answer_recognizes_the_orders_that_are_booked(client, tab):
     await count_mugs(client)
-    await preview(tab, HEADINGS + AFTER_COUNT)
+    await preview(tab, UNDATED + completed("D", 8, ordered=3))
     await tab.press(BOOK)
-    await preview(tab, HEADINGS + AFTER_COUNT + AROUND_COUNT)
-    assert "Rejected" not in await choose(tab, "Ship date")
+    await preview(tab, UNDATED + completed("D", 8, ordered=3) + MAYBE_COUNTED)
+    assert "Rejected" not in await choose(tab, "as at a till")
     await tab.press(BOOK)
-    assert await client.available("MUG") == 20
+    assert await client.available("MUG") == 22
 
 
 async def test_count_after_the_preview_opens_the_question(client, tab):
     await count_mugs(client, days_ago=20)
-    await preview(tab, HEADINGS + AROUND_COUNT + AFTER_COUNT)
+    await preview(tab, UNDATED + MAYBE_COUNTED)
     await count_mugs(client)
     assert QUESTION in await tab.press(BOOK)
     assert await client.available("MUG") == 30
@@ -325,13 +372,13 @@ async def test_outage_does_not_skip_the_question(client, tab, monkeypatch):
         raise Unavailable("No quorum.")
 
     await count_mugs(client, days_ago=20)
-    await preview(tab, HEADINGS + AROUND_COUNT)
+    await preview(tab, UNDATED + MAYBE_COUNTED)
     await count_mugs(client)
     with monkeypatch.context() as patch:
         patch.setattr(upload_steps, "import_file", fail)
         await tab.press(BOOK)
     assert QUESTION in await tab.press("Continue booking")
-    await choose(tab, "Ship date")
+    await choose(tab, "Only the ticked")
     await tab.press(BOOK)
     assert await client.available("MUG") == 28
 
@@ -346,15 +393,17 @@ async def test_orders_with_unreadable_dates_are_asked_about_as_undated(client, t
 
 
 @pytest.mark.parametrize("heading", ["Date sent", "Fulfilled at (UTC)", "Dispatched"])
-async def test_empty_column_of_shipping_dates_opens_the_question(client, tab, heading):
+async def test_empty_column_of_shipping_dates_reserves_the_orders(client, tab, heading):
     await count_mugs(client)
-    assert QUESTION in await preview(tab, HEADINGS.replace("Ship date", heading) + NOT_SHIPPED)
-    assert BOOK not in tab.text
+    await preview(tab, HEADINGS.replace("Ship date", heading) + NOT_SHIPPED)
+    await tab.press(BOOK)
+    assert await stock(client) == (30, 4)
 
 
 async def test_unreadable_date_does_not_fall_back_on_now_after_a_count(client, tab):
     await count_mugs(client)
-    await preview(tab, HEADINGS + BEFORE_COUNT + AFTER_COUNT + "E,soon,,MUG,1\n")
+    await preview(tab, HEADINGS + BEFORE_COUNT + AFTER_COUNT + f"E,{ago(6):{ISO}},soon,MUG,1\n")
+    assert "'soon' is not a date" in tab.text
     assert BOOK not in tab.text
 
 
@@ -368,5 +417,5 @@ async def test_preview_imports_a_dated_file_once(client, tab, monkeypatch):
 
     monkeypatch.setattr(upload_steps, "import_file", counted_import)
     await count_mugs(client)
-    assert QUESTION in await preview(tab, HEADINGS + AROUND_COUNT)
+    assert QUESTION in await preview(tab, UNDATED + MAYBE_COUNTED)
     assert len(runs) == 1

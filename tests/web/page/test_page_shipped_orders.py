@@ -17,7 +17,6 @@ SHOPIFY = (
     "Name,Financial Status,Fulfillment Status,Fulfilled at,Created at,Lineitem quantity,"
     "Lineitem sku,Lineitem fulfillment status,Cancelled at\n"
 )
-ADVICE = "Choose the shipping date if the count included the goods of unshipped orders"
 
 
 @pytest.fixture
@@ -64,9 +63,7 @@ async def test_page_asks_about_each_shipped_order_that_is_cancelled(client, tab)
     assert await client.available("MUG") == 27
 
 
-async def test_question_says_how_to_choose_among_columns(tab):
+async def test_only_a_file_without_shipping_words_asks_which_dates_apply(tab):
     row = f"#1,paid,fulfilled,{ago(4)},{ago(6)},3,MUG,fulfilled,"
-    assert ADVICE in await preview(tab, SHOPIFY + row)
-    text = await preview(tab, f"Order,Zorp,SKU,Quantity\n1,{ago(6)},MUG,3")
-    assert "Which dates apply?" in text
-    assert ADVICE not in text
+    assert BOOK in await preview(tab, SHOPIFY + row)
+    assert "Which dates apply?" in await preview(tab, f"Order,Zorp,SKU,Quantity\n1,{ago(6)},MUG,3")

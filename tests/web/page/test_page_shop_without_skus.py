@@ -9,7 +9,7 @@ from support.web.web_shops import SHOPIFY, WOOCOMMERCE, rows_of, send
 
 from distinv.testing import MemoryCluster, jumping_clock
 
-pytestmark = [pytest.mark.anyio, pytest.mark.usefixtures("current_files")]
+pytestmark = [pytest.mark.anyio, pytest.mark.usefixtures("current_files", "paid_at_till")]
 
 ORDERS = "Name,Financial Status,Discount Code,Lineitem quantity,Lineitem name,Lineitem sku\n"
 PRODUCTS = "shirt,Shirt,Size,S", "shirt,Shirt,Size,M", "mug,Mug,Title,Default Title"

@@ -10,7 +10,7 @@ from distinv import Unavailable
 from distinv.testing import MemoryCluster, jumping_clock
 from distinv.web.page import upload_steps
 
-pytestmark = [pytest.mark.anyio, pytest.mark.slow]
+pytestmark = [pytest.mark.anyio, pytest.mark.slow, pytest.mark.usefixtures("paid_at_till")]
 
 
 @pytest.fixture
@@ -96,6 +96,7 @@ async def test_outage_does_not_skip_the_question(tab, client, monkeypatch):
 
 async def test_unpicked_order_before_a_count_does_not_block(tab, client):
     await count(client)
-    text = "reference,sku,quantity,status,occurred_at\n1,MUG,3,paid,2020-01-01T10:00Z\n"
-    assert "too high" in await tab.upload(text, "orders")
+    text = "reference,sku,quantity,status,occurred_at\n1,MUG,3,processing,2020-01-01T10:00Z\n"
+    assert "Awaiting shipment" in await tab.upload(text, "orders")
     assert "Undo" in await tab.press("Book the file")
+    assert (await client.level("MUG")).waiting == 3

@@ -91,10 +91,13 @@ async def test_preview_names_the_items_that_a_list_lacks(tab, client):
 async def test_doubt_with_a_single_answer_is_a_remark(tab, client):
     await client.set_on_hand("MUG", 40, force=True)
     await tab.upload(
-        "order,sku,quantity,status,occurred_at\n1,MUG,5,paid,2020-03-13 12:00Z\n", "orders"
+        "Name,Fulfillment Status,Fulfilled at,Lineitem quantity,Lineitem sku,"
+        "Lineitem fulfillment status\n"
+        "#1,fulfilled,2020-03-13 12:00Z,5,MUG,fulfilled\n#1,,,1,MUG,pending\n",
+        "orders",
     )
-    assert "not yet picked" in above_buttons(tab)
-    assert tab.text.count("not yet picked") == 1
+    assert "whether they need shipping" in above_buttons(tab)
+    assert tab.text.count("whether they need shipping") == 1
     assert "Questions about this file" not in tab.text
     await tab.press("Book the file")
     assert await mugs(client) == 40

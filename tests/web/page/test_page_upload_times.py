@@ -119,11 +119,12 @@ async def test_stock_list_says_if_a_later_figure_supersedes_it(client, tab):
 
 
 @pytest.mark.parametrize("date", [typed(100), ago(100).date()], ids=["time", "day"])
-async def test_order_dates_are_used_with_a_warning_of_the_count(client, tab, date):
-    file = f"Order,Order date,SKU,Qty,Status\nA,{date},MUG,2,paid\n"
-    assert "not yet picked" in await preview(tab, file, "orders")
+async def test_order_from_before_a_count_is_reserved_if_it_waits(client, tab, date):
+    file = f"Order,Order date,SKU,Qty,Status\nA,{date},MUG,2,processing\n"
+    assert "Awaiting shipment" in await preview(tab, file, "orders")
     await tab.form("book").submit(tab)
-    assert await mugs(client) == 30
+    level = await client.level("MUG")
+    assert (level.on_hand, level.waiting) == (30, 2)
 
 
 async def test_orders_of_the_day_of_a_count_are_asked_about(tab):

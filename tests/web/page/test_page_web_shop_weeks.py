@@ -20,15 +20,7 @@ pytestmark = [pytest.mark.anyio, pytest.mark.slow, pytest.mark.usefixtures("curr
 
 SKUS = "MUG", "VASE", "PLATE", "00417", "JUG"
 FRONT, BACK = "High Street", "back"
-ANSWERS = {
-    "Shopify": ("Fulfilled at", "as of now", "Put the units back", "stock lacks them"),
-    "WooCommerce": (
-        "at these times",
-        "Treat them as sold",
-        "Put the units back",
-        "stock lacks them",
-    ),
-}
+ANSWERS = ("at these times", "Only the ticked orders", "stock lacks them")
 """Words of the answers that the guide tells the owner to choose."""
 
 
@@ -46,7 +38,6 @@ class Shop:
         on_hand = dict.fromkeys(SKUS, 12)
         is_shopify = web_shop == "Shopify"
         self.web = Shopify(on_hand, {"PLATE": 2}) if is_shopify else WooCommerce(on_hand)
-        self.answers = ANSWERS[web_shop]
         self.seen = Counter()
 
     async def upload(self, file, kind):
@@ -55,11 +46,11 @@ class Shop:
         await tab.form("upload").submit(tab, file, kind=kind, location=FRONT)
         given = {}
         for _ in range(3):  # An answer can lead to another question.
-            choices = re.findall(r'name="(answer-\d+)" value="(\d+)">\s*<span>([^<]*)', tab.html)
+            choices = re.findall(r'name="(answer-\w+)" value="(\w+)">\s*<span>([^<]*)', tab.html)
             answers = {
                 field: value
                 for field, value, label in reversed(choices)  # The first match wins.
-                if any(words in html.unescape(label) for words in self.answers)
+                if any(words in html.unescape(label) for words in ANSWERS)
             }
             if answers and answers != given:
                 given = answers
@@ -107,11 +98,14 @@ class Shop:
         self.free[sku, location] += 7
 
     async def count(self):
-        """Count right after importing the orders, without their goods. One unit has been stolen."""
+        """Count everything on the shelf. One unit has been stolen."""
         for sku in SKUS:
-            self.free[sku, FRONT] = max(0, self.free[sku, FRONT] - 1)
+            orders = [order for order in self.web.orders if order.sku == sku and order.is_open]
+            waiting = sum(order.quantity for order in orders)
+            on_shelf = max(0, self.free[sku, FRONT] + waiting - 1)
+            self.free[sku, FRONT] = on_shelf - waiting
             await self.tab.open(f"/ui/article?sku={sku}")
-            counted = str(self.free[sku, FRONT])
+            counted = str(on_shelf)
             await self.tab.form("count").submit(self.tab, quantity=counted, location=FRONT)
 
     def offers(self):
