@@ -169,3 +169,61 @@ def test_other_entries_cause_no_question(shop, load, tmp_path):
 def test_invalid_answer_is_rejected(load):
     with pytest.raises(InvalidRequest, match="yes, no or booked"):
         load(COMPLETED, came_back={"1": "maybe"})
+
+
+SHOPIFY = "Name,Fulfillment Status,Fulfilled at,Cancelled at,Lineitem quantity,Lineitem sku"
+
+
+def answer_all(shop, path, *labels):
+    """Import a file, with one answer for each of the questions that it must ask."""
+    options = {}
+    for words in labels:
+        try:
+            (question,) = shop.import_file(path, kind="orders", **options).questions
+        except AnswerNeeded as error:
+            (question,) = error.questions
+        options = next(each for each in question.answers if words in each.label).added_to(options)
+    for given in options, {}:
+        assert shop.import_file(path, kind="orders", **given).errors == ()
+
+
+@pytest.mark.parametrize("is_reserved", [False, True])
+@pytest.mark.parametrize(
+    ("shipped", "counted", "labels", "mugs"),
+    [
+        (9.5, 17, ["not back"], 17),
+        (9.5, 17, ["as returned", "them after"], 20),
+        (9.5, 20, ["as returned", "them before"], 20),
+        (11, 20, ["not back"], 17),
+        (11, 20, ["as returned"], 20),
+    ],
+)
+def test_parcel_that_left_and_was_cancelled_between_two_files(
+    shop, tmp_path, is_reserved, shipped, counted, labels, mugs
+):
+    if is_reserved:
+        answer_all(shop, write_lines(tmp_path, SHOPIFY, "#1,unfulfilled,,,3,MUG"))
+    shop.at(10).count_mugs(counted)
+    path = write_lines(tmp_path, SHOPIFY, f"#1,fulfilled,{hour(shipped)},{hour(12)},3,MUG")
+    answer_all(shop.at(13), path, *labels)
+    assert (shop.mugs, shop.available("MUG")) == (mugs, mugs)
+
+
+@pytest.mark.parametrize("statuses", [["completed"], ["processing", "completed"]])
+def test_completed_order_without_a_date_asks_when_it_is_cancelled(shop, tmp_path, statuses):
+    headings = "reference,sku,quantity,status"
+    for status in statuses:
+        answer_all(shop, write_lines(tmp_path, headings, f"1,MUG,3,{status}"))
+    answer_all(shop.at(12), write_lines(tmp_path, headings, "1,MUG,3,cancelled"), "not back")
+    assert shop.mugs == 17
+
+
+@pytest.mark.parametrize(
+    ("counted", "labels"), [(20, ["shelf"]), (17, ["gone", "them after"])], ids=["later", "earlier"]
+)
+def test_waiting_order_that_is_next_seen_as_returned(shop, tmp_path, counted, labels):
+    headings = "reference,sku,quantity,status"
+    answer_all(shop, write_lines(tmp_path, headings, "1,MUG,3,processing"))
+    shop.at(10).count_mugs(counted)
+    answer_all(shop.at(12), write_lines(tmp_path, headings, "1,MUG,3,returned"), *labels)
+    assert (shop.mugs, shop.available("MUG")) == (20, 20)
