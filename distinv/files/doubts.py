@@ -10,7 +10,6 @@ from collections.abc import Iterable
 from attrs import evolve
 
 from distinv.layout import Layout
-from distinv.model import Question
 
 UNUSED_NAMES = "unused_names"
 """The kind of doubt about a column that seems to name the items, or their variants."""
@@ -18,17 +17,10 @@ UNUSED_BARCODES = "unused_barcodes"
 """The kind of doubt about a column of barcodes for items that are all new."""
 POSSIBLE_BARCODES = "possible_barcodes"
 """The kind of doubt about barcodes that may be those of packs, or are for existing items."""
-ALREADY_IN_STOCK = "already_in_stock"
-"""The kind of doubt about the lines of one file, of which a layout records nothing."""
 
 ABOUT_ITEMS = (UNUSED_NAMES, UNUSED_BARCODES, POSSIBLE_BARCODES)
 """The kinds of doubt that cannot change a quantity, so that they need no answer."""
 _NEW = "new."
-
-
-def is_remark(doubt: Question) -> bool:
-    """Return whether a doubt about the stock offers no choice, and so only warns."""
-    return doubt.kind == ALREADY_IN_STOCK and len(doubt.answers) == 1
 
 
 def new_columns(layout: Layout) -> list[str]:

@@ -30,7 +30,7 @@ def doubt(shop, tmp_path):
     def load(*lines, kind="orders", **options):
         report = shop.import_file(write_lines(tmp_path, *lines), kind=kind, **options)
         assert report.errors == ()
-        assert [each.kind for each in report.doubts] in ([], ["already_in_stock"])
+        assert report.doubts == ()
         assert confirmed(report).layout == report.layout
         return "".join(each.text for each in report.doubts)
 

@@ -28,7 +28,7 @@ def load(shop, tmp_path):
 
     def load(*lines, answers=(), **options):
         path = write_lines(tmp_path, HEADINGS, *lines)
-        options["times"] = {"Order date": "use"}
+        options.setdefault("times", {"Order date": "use"})
         for words in answers:
             before = shop.mugs
             try:
@@ -166,6 +166,16 @@ def test_other_entries_cause_no_question(shop, load, tmp_path):
     assert shop.mugs == 30
 
 
+def test_waiting_orders_come_back_on_different_sides_of_a_count(shop, load):
+    load(f"{ORDER},MUG,3,,processing", "2,,MUG,1,,processing", times={})
+    shop.at(10).count_mugs(19)
+    before, after = f"before {hour(10).isoformat()}", f"after {hour(10).isoformat()}"
+    moved = {"order:1": before, "order:2": before, "return:1": before, "return:2": after}
+    shop.at(12)
+    load(RETURNED, "2,,MUG,1,,returned", moved=moved, times={})
+    assert shop.mugs == 20
+
+
 def test_invalid_answer_is_rejected(load):
     with pytest.raises(InvalidRequest, match="yes, no or booked"):
         load(COMPLETED, came_back={"1": "maybe"})
@@ -179,10 +189,11 @@ def answer_all(shop, path, *labels):
     options = {}
     for words in labels:
         try:
-            (question,) = shop.import_file(path, kind="orders", **options).questions
+            questions = shop.import_file(path, kind="orders", **options).questions
         except AnswerNeeded as error:
-            (question,) = error.questions
-        options = next(each for each in question.answers if words in each.label).added_to(options)
+            questions = error.questions
+        (chosen,) = [each for asked in questions for each in asked.answers if words in each.label]
+        options = chosen.added_to(options)
     for given in options, {}:
         assert shop.import_file(path, kind="orders", **given).errors == ()
 
@@ -219,7 +230,8 @@ def test_completed_order_without_a_date_asks_when_it_is_cancelled(shop, tmp_path
 
 
 @pytest.mark.parametrize(
-    ("counted", "labels"), [(20, ["shelf"]), (17, ["gone", "them after"])], ids=["later", "earlier"]
+    ("counted", "labels"),
+    [(20, ["shelf"]), (17, ["gone", "them after"]), (20, ["gone", "them before"])],
 )
 def test_waiting_order_that_is_next_seen_as_returned(shop, tmp_path, counted, labels):
     headings = "reference,sku,quantity,status"

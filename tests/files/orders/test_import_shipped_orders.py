@@ -116,10 +116,15 @@ def test_removed_line_asks_whether_a_stock_list_has_its_goods(shop, options, lis
 
 
 @pytest.mark.parametrize("cell", ["", "ONWAAR"])
-def test_pending_line_is_sold_and_doubted_if_its_need_for_shipping_is_unclear(shop, cell):
-    (doubt,) = shop.load(SHOPIFY, WITHOUT_A.replace("A,true", f"A,{cell}")).doubts
-    assert "whether they need shipping" in doubt.text
-    assert shop.sold() == [2, 3, 0]
+@pytest.mark.parametrize(("truth", "sold"), [(0, [0, 3, 0]), (1, [2, 3, 0])])
+def test_pending_line_asks_if_its_need_for_shipping_is_unclear(shop, cell, truth, sold):
+    rows = WITHOUT_A.replace("A,true", f"A,{cell}")
+    (question,) = shop.load(SHOPIFY, rows).questions
+    assert "whether they need shipping" in question.text
+    assert shop.sold() == [0, 0, 0]
+    report = shop.load(SHOPIFY, rows, **question.answers[truth].options)
+    assert shop.load(SHOPIFY, rows, layout=report.layout).errors == ()
+    assert shop.sold() == sold
 
 
 # --- cancellations after shipping -------------------------------------------------------------
