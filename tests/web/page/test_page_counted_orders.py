@@ -10,8 +10,8 @@ from support.web.asgi_shop import COUNT, KEY, running_page
 from support.web.tab import Tab
 
 from distinv.credentials import make_claims
-from distinv.wire.keyring import make_credential
 from distinv.testing import MemoryCluster
+from distinv.wire.keyring import make_credential
 
 pytestmark = [pytest.mark.anyio, pytest.mark.slow]
 
