@@ -23,6 +23,7 @@ from distinv.files.reporting import can_report
 from distinv.files.web_shops.woocommerce_lists import (
     LIST_REFERENCE,
     SubtractedOrders,
+    check_nothing_left_since,
     is_woocommerce_list,
 )
 from distinv.inventory.protocol import rules
@@ -83,14 +84,16 @@ class ListedStock:
         return row
 
     def _with_waiting_units(self, row: ImportRow) -> ImportRow:
-        waiting = self._subtracted.units_at(key_of(row))
+        waiting = self._subtracted.units_missing_from(row)
         if waiting:
             self.notes[_WAITING_ADDED] = None
         about = replace(row.about, reference=LIST_REFERENCE)
         return replace(row, quantity=row.quantity + waiting, about=about)
 
     async def before_preview(self, preview: Preview, units: UnitConverter, rows: Rows) -> None:
-        """Find the shortfalls, if they are to be kept."""
+        """Find the shortfalls that are kept. Raises InvalidRequest for an outdated export."""
+        if self._is_woocommerce:
+            await check_nothing_left_since(self._backend, rows(), preview.included)
         if self._shortfalls == "keep":
             booked = await booked_shortfalls(self._backend, preview, rows)
             self._owed = booked | await self._exported_shortfalls(units, rows)

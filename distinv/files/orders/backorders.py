@@ -48,6 +48,8 @@ class WaitingMemo(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
 
     WooCommerce subtracts an order that is processing or on hold, but not a pending one.
     """
+    ordered_us: int = 0
+    """The earliest time at which the order can have been placed, or 0 if the file has no date."""
     listed_us: int = 0
     """The time of the last import that has listed the order."""
     file: str = ""

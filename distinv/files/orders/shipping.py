@@ -221,6 +221,22 @@ class Shipping:
         time_us = spans.booking_time_us(span) if span.name or span.end_us == OPEN else span.end_us
         return replace(row, about=replace(row.about, occurred=time_us), is_placed=True)
 
+    def ordered_us(self, order: FileOrder) -> int:
+        """Return the earliest time at which an order can have been placed, or 0 without a date."""
+        ordered = self._order_date(order)
+        return ordered.start_us if ordered else 0
+
+    @property
+    def first_ordered_us(self) -> int:
+        """The earliest date of an order in the file, or 0 without dates."""
+        spans = self._ordered.spans.values() if self._ordered else ()
+        return min([span.start_us for span in spans], default=0)
+
+    @property
+    def may_be_woocommerce(self) -> bool:
+        """Whether the file is from a web shop of no known format, as WooCommerce's plugins are."""
+        return (self.places_sales or self.may_show_waiting) and not self._is_system
+
     def _order_date(self, order: FileOrder) -> Span | None:
         if self._ordered is None:
             return None
@@ -259,6 +275,7 @@ class Shipping:
             import_id=self._import_id,
             seen_us=self.seen_us,
             is_subtracted_in_shop=not self._is_system and is_subtracted_in_shop(statuses),
+            ordered_us=self.ordered_us(order),
             listed_us=self._table.spans.now_us,
             file=self._table.digest[:8],
             day=rows[0].day if rows else "",

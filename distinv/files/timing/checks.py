@@ -84,6 +84,7 @@ class TimeChecks:
             self._movements = check
             if isinstance(booking, OrderBooking):
                 booking.sightings.ask()
+                await booking.before_list.ask(booking.plans, self._lists.counts)
 
     async def before_sending(self) -> None:
         """Book what the answers have said about earlier imports."""

@@ -2,15 +2,26 @@
 
 WooCommerce subtracts an order when it is paid, and distinv when its goods leave. If WooCommerce
 shows 7 mugs and 3 wait, the shelf has 10. A list therefore gets the units of the waiting orders.
+For orders that are imported after the list, see `orders.ordered_before_list`.
 """
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Mapping
+from functools import partial
 
+from distinv._util.messages import Message
 from distinv.api.backend import Backend
-from distinv.files.orders.backorders import waiting_orders
+from distinv.api.history.latest import latest_entries
+from distinv.errors import InvalidRequest
+from distinv.files.booking.booked_rows import rows_in
+from distinv.files.checking.preview import key_of
+from distinv.files.orders.backorders import WaitingOrder, waiting_orders
+from distinv.files.orders.order import LEFT
+from distinv.files.reading.import_rows import ImportRow
 from distinv.files.suggesting.systems import systems
+from distinv.files.timing.spans import OPEN
 from distinv.files.words import heading_of
 from distinv.inventory.protocol.level_key import LevelKey
 from distinv.layout import Layout
@@ -34,14 +45,50 @@ class SubtractedOrders:
     """The waiting orders that WooCommerce has taken off its figures."""
 
     def __init__(self) -> None:
-        self._units: Counter[LevelKey] = Counter()
+        self._orders: defaultdict[LevelKey, list[WaitingOrder]] = defaultdict(list)
 
     async def load(self, backend: Backend) -> None:
         if backend.is_partitioned:
             return  # No order waits there.
         for order in await waiting_orders(backend):
             if order.memo.is_subtracted_in_shop:
-                self._units += order.units
+                for level in order.units:
+                    self._orders[level].append(order)
 
-    def units_at(self, level: LevelKey) -> int:
-        return self._units[level]
+    def units_missing_from(self, row: ImportRow) -> int:
+        """Return the waiting units that had been ordered by the time of a figure."""
+        level = key_of(row)
+        listed_us = row.about.occurred_at_us or OPEN
+        orders = self._orders.get(level, ())
+        return sum(order.units[level] for order in orders if order.memo.ordered_us <= listed_us)
+
+
+async def check_nothing_left_since(
+    backend: Backend, rows: Iterable[ImportRow], included: Mapping[LevelKey, int]
+) -> None:
+    """Raise InvalidRequest if imported orders have left since the time of the figures.
+
+    The ledger does not say whether such an order had been placed by then, and so is missing from
+    the figures. `included` has the changes that an answer has put before the figures.
+    """
+    listed_us = await backend.run_blocking(partial(_times_of, rows))
+    if not listed_us:
+        return
+    entries = await latest_entries(backend, min(listed_us.values()))
+    changes: Counter[LevelKey] = Counter()
+    for row in await rows_in(backend, entries):
+        if row.mark.document.stage == LEFT and row.moved_us > listed_us.get(row.level, OPEN):
+            changes[row.level] += row.units
+    for level, change in changes.items():
+        if change < included.get(level, 0):
+            raise InvalidRequest(
+                Message(
+                    "imported orders of {sku!r} have left since the time of this list, and "
+                    "WooCommerce may already have subtracted them; export the products again",
+                    sku=level[0],
+                )
+            )
+
+
+def _times_of(rows: Iterable[ImportRow]) -> dict[LevelKey, int]:
+    return {key_of(row): time_us for row in rows if (time_us := row.about.occurred_at_us)}

@@ -183,6 +183,20 @@ async def test_stock_is_rounded_down_and_lacks_reserved_and_missing_units(shop, 
     assert figures(await send(tab, export, stock_of="at back")) == {"MUG": 0, "FLOUR": 0}
 
 
+@pytest.mark.parametrize("anyio_backend", ["asyncio"])  # An import works in a thread.
+async def test_waiting_orders_are_subtracted_once(shop, tab, tmp_path):
+    orders = tmp_path / "orders.csv"
+    orders.write_text("reference,sku,quantity,status\n1,MUG,2,processing\n")
+    await shop.client.import_file(orders, kind="orders")
+    assert (await shop.client.level("MUG")).waiting == 2
+    assert await send(tab, WOOCOMMERCE + woo_row("MUG", 3)) == ""
+    assert await send(tab, SHOPIFY + shopify_row("MUG", 3, committed=2)) == ""
+    await shop.client.ship({"MUG": 1})
+    assert figures(await send(tab, WOOCOMMERCE + woo_row("MUG", 3))) == {"MUG": 2}
+    file = await send(tab, SHOPIFY + shopify_row("MUG", 3, committed=2))
+    assert figures(file, "On hand (new)") == {"MUG": 4}
+
+
 async def test_backorders_beyond_the_stock_of_one_location_take_that_of_another(shop, tab):
     await stock_up(shop, {"MUG": 4}, "back")
     await shop.client.backorder({"MUG": 7}, location="main")

@@ -20,7 +20,7 @@ pytestmark = [pytest.mark.anyio, pytest.mark.slow, pytest.mark.usefixtures("curr
 
 SKUS = "MUG", "VASE", "PLATE", "00417", "JUG"
 FRONT, BACK = "High Street", "back"
-ANSWERS = ("at these times", "Only the ticked orders", "stock lacks them")
+ANSWERS = ("at these times", "Only the ticked orders", "stock lacks them", "had subtracted them")
 """Words of the answers that the guide tells the owner to choose."""
 
 
@@ -60,15 +60,21 @@ class Shop:
         if "Book the file" in tab.text:
             await tab.press("Book the file")
 
-    async def open(self):
+    async def open(self, *, lists_first):
         """Start from the web shop's own export, while it has unshipped orders."""
         await self.client.put_location(FRONT)
         await self.client.put_location(BACK)
         await self.take_orders()
-        if isinstance(self.web, WooCommerce):
+        if lists_first:
+            await self.upload(self.web.export_stock(), "set")
+            await self.upload(self.web.export_orders(), "orders")
+        else:
             await self.upload(self.web.export_stock(), "items")
             await self.upload(self.web.export_orders(), "orders")
-        await self.upload(self.web.export_stock(), "set")
+            await self.upload(self.web.export_stock(), "set")
+        levels = [await self.client.level(sku, FRONT) for sku in SKUS]
+        assert [level.on_hand for level in levels] == [12] * len(SKUS)
+        assert [level.available for level in levels] == [self.free[sku, FRONT] for sku in SKUS]
 
     async def take_orders(self):
         now = datetime.now(UTC)
@@ -135,16 +141,20 @@ class Shop:
         self.seen["shortfalls"] += any(level.shortfall for level in levels)
 
 
-@pytest.mark.parametrize("web_shop", ["Shopify", "WooCommerce"])
+@pytest.mark.parametrize(
+    ("web_shop", "lists_first"), [("Shopify", True), ("WooCommerce", False), ("WooCommerce", True)]
+)
 @pytest.mark.parametrize("seed", sweep(range(6), default=1))
-async def test_web_shop_offers_the_sellable_stock_after_each_file(no_saved_layouts, web_shop, seed):
+async def test_web_shop_offers_the_sellable_stock_after_each_file(
+    no_saved_layouts, web_shop, lists_first, seed
+):
     async with (
         MemoryCluster(1) as cluster,
         cluster.client() as client,
         running_page(client) as (app, _),
     ):
         shop = Shop(client, Tab(app), Random(seed), web_shop)
-        await shop.open()
+        await shop.open(lists_first=lists_first)
         for day in range(21):
             await shop.trade()
             if day % 3 == 1:
