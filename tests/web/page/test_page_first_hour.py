@@ -68,14 +68,14 @@ def look(page, name):
             page.screenshot(path=Path(folder, f"first-hour-{name}-{width}.png"), full_page=True)
 
 
-def upload_with_defaults(page, name, text, answers=()):
+def upload_with_defaults(page, name, text, *rounds_of_answers):
     file = {"name": f"{name}.csv", "mimeType": "text/csv", "buffer": text.encode()}
     page.set_input_files("[name=file]", file)
     look(page, f"{name}-upload")
     click(page, "Show the preview")
     page.wait_for_selector("#decision")
     look(page, f"{name}-preview")
-    if answers:
+    for answers in rounds_of_answers:
         for label in answers:
             page.get_by_label(label).check()
         click(page, "Update the preview")
@@ -109,7 +109,7 @@ def test_one_command_leads_to_a_lasting_shop_that_others_join(page, tmp_path):
         page.get_by_text("There are no items yet").wait_for()
         look(page, "empty")
         click(page, "Upload your stock list")
-        upload_with_defaults(page, "list", STOCK_LIST)
+        upload_with_defaults(page, "list", STOCK_LIST, ["true now"])
         click(page, "Files")
         page.check("[value=orders]")
         upload_with_defaults(page, "sales", month_of_sales())
@@ -173,7 +173,7 @@ def test_real_month_with_unlisted_items_gives_the_right_stock_and_sales(page, tm
         page.goto(url)
         click(page, "Upload your stock list")
         # Some of the SKUs differ only in case.
-        upload_with_defaults(page, "retail-list", as_csv(listed), ["as written"])
+        upload_with_defaults(page, "retail-list", as_csv(listed), ["true now"], ["as written"])
         click(page, "Files")
         page.check("[value=orders]")
         answers = "just the lines of these items", "back into stock anyway"

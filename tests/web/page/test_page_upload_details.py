@@ -45,12 +45,26 @@ async def details(client, sku):
 
 
 @pytest.mark.parametrize("kind", ["set", "items"])
-@pytest.mark.parametrize("heading", ["Name", "Product"])
-async def test_answers_give_variants_their_names_and_barcodes(tab, client, kind, heading):
-    await book(tab, LIST.replace("Name", heading), kind, "Size", "barcode")
+@pytest.mark.parametrize(
+    ("heading", "labels"), [("Name", ["Size", "barcode"]), ("Product", ["barcode"])]
+)
+async def test_answers_give_variants_their_names_and_barcodes(tab, client, kind, heading, labels):
+    await book(tab, LIST.replace("Name", heading), kind, *labels)
     assert await details(client, "A") == ("Cap - S / Red", (EAN,))
     await book(tab, HEADINGS.replace("Name", heading) + "D,Cap,L,Red,96385074,4\n", kind)
     assert await details(client, "D") == ("Cap - L / Red", ("96385074",))
+
+
+async def test_list_without_a_name_column_takes_the_likely_names(tab, client):
+    await book(tab, "Code,Product,In stock\nA,Blue mug,3\nB,Oak tray,4\n", "set")
+    assert await details(client, "A") == ("Blue mug", ())
+
+
+async def test_likely_names_are_left_out_if_they_would_reject_a_line(tab, client):
+    await book(
+        tab, f"Code,Product,In stock\nA,Blue mug,3\nB,{'Oak ' * 900},4\nC,Red cup,5\n", "set"
+    )
+    assert await client.available("B") == 4
 
 
 async def test_existing_item_keeps_its_barcodes(tab, client):
