@@ -134,6 +134,20 @@ def test_each_item_that_may_be_put_back_has_its_own_answer(shop, load, status):
     assert (shop.mugs, shop.level("CUP").on_hand) == (20, 15)
 
 
+@pytest.mark.parametrize("minute", ["00", "30"])
+def test_credit_note_adds_the_lines_that_were_not_put_back_by_hand(shop, load, minute):
+    shop.put_item("CUP")
+    shop.receive({"CUP": 5}, occurred_at=hour(0))
+    load(COMPLETED, f"{ORDER},CUP,1,,completed")
+    shop.at(10).receive({"MUG": 3})
+    shop.at(12)
+    note = f"1-R,{hour(11):%Y-%m-%d %H}"
+    lines = f"{note}:00,CUP,-1,,", f"{note}:{minute},MUG,-3,,"
+    assert load(*lines, answers=["stock has them"]).applied == 2
+    assert load(*lines).applied == 0
+    assert (shop.mugs, shop.level("CUP").on_hand) == (20, 5)
+
+
 def test_running_total_adds_only_the_units_after_those_put_back_by_hand(shop, load):
     load(COMPLETED)
     shop.at(11).receive({"MUG": 1})
