@@ -13,6 +13,8 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
+from attrs import evolve
+
 from distinv._util.messages import Message
 from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
@@ -23,11 +25,13 @@ from distinv.files.orders.balance import OrderBalance
 from distinv.files.orders.ledger import BookedOrders
 from distinv.files.orders.order import PLANNED_SEQ, FileOrder, OrderPlan, TakeBack
 from distinv.files.orders.restocking import Restocking
+from distinv.files.orders.shipping import Shipping
 from distinv.files.orders.statuses import OrderStatuses
 from distinv.files.questions import answer
 from distinv.files.reading.import_rows import ImportRow
 from distinv.files.reading.table import Table
 from distinv.files.timing.back_dated import is_rebooking
+from distinv.files.timing.departures import LISTED, RETURNS_ARE_LISTED
 from distinv.files.timing.moved import listed, span_of
 from distinv.files.timing.overwrites import overwrite_times
 from distinv.files.timing.spans import OPEN
@@ -49,6 +53,8 @@ class _Addition(NamedTuple):
     seq: int
     time_us: int
     units: int
+    is_return: bool
+    """Whether the entry's reason says that the goods were returned."""
 
 
 class CameBack:
@@ -61,7 +67,9 @@ class CameBack:
         ledger: BookedOrders,
         statuses: OrderStatuses,
         restocking: Restocking,
+        shipping: Shipping,
     ) -> None:
+        self._shipping = shipping
         self._backend = backend
         self._table = table
         self._ledger = ledger
@@ -91,7 +99,9 @@ class CameBack:
                     since_us[sku] = sold_us
         entries = await _increases(self._backend, since_us)
         for entry in filter(self._is_added_by_hand, entries):
-            addition = _Addition(entry.seq, time_us_of(entry.occurred_at or entry.at), entry.delta)
+            time_us = time_us_of(entry.occurred_at or entry.at)
+            is_return = meaning_of(entry.reason) == RETURNED
+            addition = _Addition(entry.seq, time_us, entry.delta, is_return)
             self._additions.setdefault(entry.sku, []).append(addition)
         if removed_us:
             self._overwritten_us = await overwrite_times(self._backend, removed_us)
@@ -106,6 +116,22 @@ class CameBack:
             # Under the number of an order, such a receipt already counts as that order's return.
             return not self._ledger.has(entry.reference or "")
         return meaning != TRANSFER
+
+    # --- the option `returns` -------------------------------------------------------------------
+
+    def earliest_return_us(self, order: FileOrder) -> int:
+        """Return a time before which the order's goods cannot have come back, or 0."""
+        return self._shipping.previous_file_us if self._are_returns_listed(order) else 0
+
+    def _are_returns_listed(self, order: FileOrder) -> bool:
+        """The option says nothing about cancelled goods, which can come back at any time."""
+        return self._table.options.returns == LISTED and not order.of("cancelled")
+
+    def _offering_option(self, question: Question, order: FileOrder, sku: str) -> Question:
+        has_return_by_hand = any(addition.is_return for addition in self._additions_of(sku))
+        if self._table.options.returns or order.of("cancelled") or has_return_by_hand:
+            return question
+        return evolve(question, answers=(*question.answers, RETURNS_ARE_LISTED))
 
     # --- goods whose sale the ledger lacks ------------------------------------------------------
 
@@ -172,7 +198,8 @@ class CameBack:
                 units = Counter[str]()
                 for each in plan.back:
                     units[each.sku] += each.quantity
-                plan.question = _put_back_question(order, back.sku, units[back.sku], key, cause)
+                question = _put_back_question(order, back.sku, units[back.sku], key, cause)
+                plan.question = self._offering_option(question, order, back.sku)
                 return
 
     def _changes_stock(self, back: TakeBack) -> bool:
@@ -187,6 +214,8 @@ class CameBack:
         shown = self._table.spans.shown
         sold_us = self._sold_us(plan, back)
         for addition in self._additions_of(back.sku):
+            if self._are_returns_listed(order) and not addition.is_return:
+                continue
             is_booked_later = bool(back.seq) and addition.seq > (back.seq or 0)
             if addition.time_us > sold_us or (is_booked_later and addition.time_us == sold_us):
                 return Message(

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from datetime import datetime
+from functools import cached_property
 
 from msgspec.structs import replace
 
@@ -90,6 +91,17 @@ class Shipping:
         if not latest_us and isinstance(stated, datetime):
             latest_us = time_us_of(stated)
         return min(latest_us or OPEN, spans.now_us)
+
+    @cached_property
+    def previous_file_us(self) -> int:
+        """When the source's previous file was exported, as far as its waiting orders tell, or 0."""
+        memos = [order.memo for order in self._ledger.waiting.values()]
+        times_us = [
+            min(memo.seen_us, memo.listed_us)  # A count can be a later sighting than any file.
+            for memo in memos
+            if memo.source == self.source and not self._table.digest.startswith(memo.file)
+        ]
+        return max(times_us, default=0)
 
     def lasting_answers(self) -> list[Answer]:
         """Return the answers that would tell when the goods of this and later files have left."""

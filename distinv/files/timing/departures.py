@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Container, Mapping, Sequence
 from typing import NamedTuple
 
+from distinv._util.messages import Message
+from distinv.files.questions import answer
 from distinv.files.reading.cell_formats import is_blank
 from distinv.files.reading.table import Table
 from distinv.files.timing.choices import Choice, answers_for
@@ -19,6 +21,12 @@ from distinv.layout import IGNORE
 from distinv.model import Answer
 
 _DATED_ROLES = (IGNORE, "date", "status", "occurred_at")
+LISTED = "listed"
+"""The value of the option `returns` that spares the questions about ordinary returns."""
+RETURNS_ARE_LISTED = answer(
+    Message("assume that returns are never booked by hand, and are always in the next file"),
+    returns=LISTED,
+)
 
 
 class Departures(NamedTuple):
@@ -32,6 +40,8 @@ class Departures(NamedTuple):
     """The orders whose shipments the servers believe, however recent they are."""
     absent: Mapping[Span, Mapping[LevelKey, int]] = {}
     """The spans of the waiting orders that the file lacks, with the counts inside them."""
+    previous_file_us: int = 0
+    """When the source's previous file was exported, or 0. See the option `returns`."""
 
 
 class Dates:

@@ -24,7 +24,7 @@ from distinv.files.reading.table import Table
 from distinv.files.reporting import can_report
 from distinv.files.timing.choices import answers_for
 from distinv.files.timing.dating import Reading, readings_of
-from distinv.files.timing.departures import Departures
+from distinv.files.timing.departures import RETURNS_ARE_LISTED, Departures
 from distinv.files.timing.headings import DateMeaning, meaning_of, open_columns
 from distinv.files.timing.overwrites import EarlierLists
 from distinv.files.timing.spans import (
@@ -290,6 +290,7 @@ class MovementCheck:
             *self._sides(span.name, times_us),
             *self._hours(span, times_us),
             *self._exact_dates(span),
+            *self._listed_returns(span, times_us),
             Answer(partly.label, {"moved": {span.name: PARTLY}}),
         ]
         return Question(MOVED, span.name, text, tuple(answers))
@@ -372,6 +373,14 @@ class MovementCheck:
         if reading is None or reading.meaning is DateMeaning.EVENT or not span.is_of_a_day:
             return []
         return answers_for(reading.column.label, [reading.choice.order])
+
+    def _listed_returns(self, span: Span, times_us: Sequence[int]) -> list[Answer]:
+        """Offer to begin the span of a return at the previous file, if that follows the counts."""
+        options = self._table.options
+        is_cancelled_parcel = span.name.removeprefix(RETURN_OF) in (options.came_back or {})
+        if options.returns or is_cancelled_parcel or not span.name.startswith(RETURN_OF):
+            return []
+        return [RETURNS_ARE_LISTED] if times_us[-1] <= self._departures.previous_file_us else []
 
     def _too_recent(self, wait_us: int) -> Question:
         """The servers would take these times for the present, and book on top of the count."""

@@ -14,6 +14,8 @@ COMPLETED = f"{ORDER},MUG,3,,completed"
 CANCELLED = f"{ORDER},MUG,3,,cancelled"
 RETURNED = f"{ORDER},MUG,3,,returned"
 RETURNS = [RETURNED, f"{ORDER},MUG,3,3,completed", f"1-R,{hour(11):%Y-%m-%d %H:%M},MUG,-3,,"]
+WAITING = f"2,{hour(10):%Y-%m-%d %H}:30,MUG,1,,processing"
+ALWAYS_LISTED = "always in the next file"
 
 
 @pytest.fixture
@@ -187,6 +189,45 @@ def test_waiting_orders_come_back_on_different_sides_of_a_count(shop, load):
     moved = {"order:1": before, "order:2": before, "return:1": before, "return:2": after}
     shop.at(12)
     load(RETURNED, "2,,MUG,1,,returned", moved=moved, times={})
+    assert shop.mugs == 20
+
+
+@pytest.mark.parametrize("line", RETURNS)
+def test_listed_returns_take_an_increase_for_a_delivery(shop, load, line):
+    load(COMPLETED)
+    shop.at(10).receive({"MUG": 15})
+    shop.at(12)
+    report = load(line, answers=[ALWAYS_LISTED])
+    assert (shop.mugs, report.layout.returns) == (35, "listed")
+
+
+@pytest.mark.parametrize(
+    ("line", "reason", "answers"), [(RETURNED, "returned", []), (CANCELLED, None, ["as returned"])]
+)
+def test_listed_returns_ask_about_other_goods_put_back(shop, load, line, reason, answers):
+    load(COMPLETED)
+    shop.at(10).receive({"MUG": 3}, reason=reason)
+    shop.at(12)
+    load(line, answers=[*answers, "stock has them"], returns="listed")
+    assert shop.mugs == 20
+
+
+def test_listed_return_follows_a_count_before_the_previous_file(shop, load):
+    load(COMPLETED)
+    shop.at(10).count_mugs(17)
+    shop.at(11)
+    load(COMPLETED, WAITING)
+    shop.at(12)
+    load(RETURNED, WAITING, answers=[ALWAYS_LISTED])
+    assert shop.mugs == 20
+
+
+def test_listed_return_asks_about_a_count_since_the_previous_file(shop, load):
+    shop.at(11)
+    load(COMPLETED, WAITING)
+    shop.at(12).count_mugs(20)
+    shop.at(13)
+    load(RETURNED, WAITING, answers=["them before"], returns="listed")
     assert shop.mugs == 20
 
 
