@@ -6,18 +6,20 @@ kind of question, add a method to `Owner.answerers`. Any other kind fails the te
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable, Iterable, Sequence
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from datetime import datetime
 from pathlib import Path
 from typing import Any
 
-from attrs import frozen
+from attrs import field, frozen
 
 from distinv import Answer, AnswerNeeded, ImportReport, InvalidRequest, InventoryStore, Question
 
 QUESTIONS_PER_FILE_MAX = 20
 SAVED_OPTIONS = {"daily_numbers", "hours", "sales_reports", "source"}
 """After an answer with one of these, she saves the layout for the next files of that source."""
+SAVED_ORDER_OPTIONS = {"missing_orders", "returns", "statuses", "times"}
+"""She does the same after these answers about an export of orders."""
 
 
 @frozen
@@ -37,6 +39,17 @@ class Goods:
 
 
 @frozen(kw_only=True)
+class OrderFacts:
+    """What the owner knows about an order."""
+
+    leaving: Sequence[Goods]
+    """All of its goods, with the time at which they leave. That may be in the future."""
+    returning: Sequence[Goods]
+    """The goods that have come back, with that time."""
+    is_put_back_by_hand: bool
+
+
+@frozen(kw_only=True)
 class Facts:
     """What the owner knows about a file."""
 
@@ -53,6 +66,13 @@ class Facts:
     """Whether the receipt numbers restart each day."""
     sales_reports: str = ""
     """Either `cumulative` or `separate`, if that holds for all files of this source."""
+    orders: Mapping[str, OrderFacts] = field(factory=dict)
+    """All orders of this source by their number, even those that the file lacks."""
+    statuses: Mapping[str, str] = field(factory=dict)
+    """The meanings of the statuses, by their names in lower case."""
+    is_month_first: bool = False
+    lists_returns: bool = False
+    """Whether each return is in the next file, and is never booked by hand."""
 
 
 @frozen
@@ -89,12 +109,17 @@ class Owner:
         self.imports: list[PastImport] = []
         self.layouts = {}
         self.answerers: dict[str, Callable[[Case], Answer | None]] = {
+            "came_back": self._whether_back,
             "changed_order": self._why_number_recurs,
             "count_included": self._whether_counted,
             "figures_time": self._when_counted,
             "happened": lambda case: case.answer_with(happened=True),
+            "left_before_count": self._when_left,
+            "missing_orders": lambda case: case.answer_with(missing_orders="shipped"),
             "moved": self._when_moved,
+            "put_back": self._whether_put_back,
             "repeated_file": self._whether_booked,
+            "status": self._what_status_means,
             "time": self._which_dates,
             "unedited_figures": lambda case: case.answer_with(unedited_figures="skip"),
         }
@@ -107,14 +132,15 @@ class Owner:
             try:
                 report = self.store.import_file(path, **options)
             except AnswerNeeded as error:
-                question = error.questions[0]
+                questions = error.questions
             else:
                 if not report.questions:
                     self._remember(report, facts, options)
                     return report
-                question = report.questions[0]
-            options = self._answer(Case(question, facts, path, options)).added_to(options)
-        raise AssertionError(f"the questions do not end: {question}")
+                questions = report.questions
+            for question in _answered_together(questions):
+                options = self._answer(Case(question, facts, path, options)).added_to(options)
+        raise AssertionError(f"the questions do not end: {questions}")
 
     def _answer(self, case: Case) -> Answer:
         question = case.question
@@ -128,7 +154,8 @@ class Owner:
 
     def _remember(self, report: ImportReport, facts: Facts, options: dict[str, Any]) -> None:
         self.imports.append(PastImport(report.import_id, facts, self._not_booked(facts.goods)))
-        if SAVED_OPTIONS & options.keys():
+        saved = SAVED_OPTIONS | SAVED_ORDER_OPTIONS if facts.orders else SAVED_OPTIONS
+        if saved & options.keys():
             self.layouts[facts.source] = report.layout
 
     def _not_booked(self, goods: Iterable[Goods]) -> list[Goods]:
@@ -152,6 +179,8 @@ class Owner:
             if _has_true_hours(answer, case.facts):
                 return answer
         subject = case.question.subject
+        if subject.startswith("return"):
+            return self._when_returned(case)
         goods = _lines_about(subject, case.facts.goods)
         if answer := _true_side(case, self._not_booked(goods) or goods):
             return answer
@@ -179,6 +208,42 @@ class Owner:
         assert skus, f"no item to count: {text}"
         self.recount(skus)
         return Answer(f"count {len(skus)} items again", {})
+
+    # --- orders ---------------------------------------------------------------------------------
+
+    def _what_status_means(self, case: Case) -> Answer | None:
+        name = case.question.subject
+        return case.answer_with(statuses={name: case.facts.statuses.get(name.lower())})
+
+    def _when_left(self, case: Case) -> Answer | None:
+        facts = case.facts
+        month_first = case.answer_with(times={facts.true_dates: "month-first"})
+        if month_first and facts.is_month_first:
+            return month_first
+        order = facts.orders[case.question.subject]
+        return _true_side(case, _named_in(case.question, order.leaving))
+
+    def _when_returned(self, case: Case) -> Answer | None:
+        if answer := _about_all_returns(case):
+            return answer
+        orders = case.facts.orders
+        _, _, number = case.question.subject.partition(":")
+        asked = [orders[number]] if number else orders.values()
+        goods = [each for order in asked for each in order.returning]
+        return _true_side(case, _named_in(case.question, goods))
+
+    def _whether_back(self, case: Case) -> Answer | None:
+        number = case.question.subject
+        is_back = bool(case.facts.orders[number].returning)
+        return case.answer_with(came_back={number: "yes" if is_back else "no"})
+
+    def _whether_put_back(self, case: Case) -> Answer | None:
+        if answer := _about_all_returns(case):
+            return answer
+        subject = case.question.subject
+        number, _, _ = subject.partition(":")
+        is_booked = case.facts.orders[number.removeprefix("R")].is_put_back_by_hand
+        return case.answer_with(came_back={subject: "booked" if is_booked else "yes"})
 
     # --- repeats --------------------------------------------------------------------------------
 
@@ -227,6 +292,21 @@ class Owner:
         shown = " ".join([question.text, *(answer.label for answer in question.answers)])
         sources = {past.facts.source for past in self.imports if past.import_id in shown}
         return case.facts.source not in sources
+
+
+def _answered_together(questions: Sequence[Question]) -> Sequence[Question]:
+    """She ticks all orders that may have left at once, and answers anything else one by one."""
+    if all(question.kind == "left_before_count" for question in questions):
+        return questions
+    return questions[:1]
+
+
+def _about_all_returns(case: Case) -> Answer | None:
+    return case.answer_with(returns="listed") if case.facts.lists_returns else None
+
+
+def _named_in(question: Question, goods: Iterable[Goods]) -> list[Goods]:
+    return [each for each in goods if repr(each.sku) in question.text]
 
 
 def _naming_the_till(case: Case) -> Answer:
