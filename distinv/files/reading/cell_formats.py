@@ -22,7 +22,7 @@ from distinv.model import Question
 
 # --- text -------------------------------------------------------------------------------------
 
-_INVISIBLE = "\ufeff\u200b\u200e\u2060"
+INVISIBLE = "\ufeff\u200b\u200e\u2060"
 _FORMULA = re.compile(r'="((?:[^"]++|"")*+)"')
 _AS_TEXT = re.compile(r"'[\d=+\-@.]")
 
@@ -36,7 +36,7 @@ def clean(text: str, *, is_code: bool = True) -> str:
     text = text.strip()
     if not text or (text[0] not in "='" and text.isascii()):
         return text  # Most cells need none of the slower steps.
-    text = text.strip(_INVISIBLE).strip()
+    text = text.strip(INVISIBLE).strip()
     formula = _FORMULA.fullmatch(text)
     if formula is not None:
         return formula[1].replace('""', '"')

@@ -333,7 +333,7 @@ def test_rows_written_for_a_spreadsheet_round_trip(texts: list[str]) -> None:
 
 
 @pytest.mark.parametrize(
-    "text", ["00417", "=1+1", "-5", "+49", "@x", "1E5", "Jan 5", "3/4", "TRUE"]
+    "text", ["00417", "=1+1", "-5", "+49", "@x", "1E5", "Jan 5", "3/4", "TRUE", "\ufeffA"]
 )
 def test_as_text_stops_spreadsheets_from_converting_values(text: str) -> None:
     assert as_text(text) == f'="{text}"'
