@@ -2,7 +2,7 @@
 
 The same week goes through each interface. Its delivery notes are up to two days late, so goods are
 sold out, moved, written off and counted before the books have them. Nothing is entered twice.
-Web orders wait for picking, and are reduced, cancelled and reopened before and after a count.
+Web orders are set aside when entered, and reduced, cancelled and reopened before and after a count.
 
 Partitioned clients have no row, because a reported movement cannot span partitions.
 """
@@ -37,13 +37,15 @@ REASONS = {
     "(2)": "A till records only the receipts of customers, at one location.",
     "(3)": "A checkout knows only the orders of customers.",
     "(4)": "No answer lowers an order's shipped units, because it could be a stale one.",
-    "(5)": "Only an import books an order as gone before it is picked. The others reserve it.",
+    "(5)": "Only an import compares an order with its earlier versions.",
 }
 """Why an interface lacks a movement. The office then enters it with its client."""
 
 MOVEMENTS, *ROWS = (line.split() for line in TABLE.strip().splitlines())
 CELLS = {name: dict(zip(MOVEMENTS, cells, strict=True)) for name, *cells in ROWS}
 SEED = 26
+
+pytestmark = pytest.mark.usefixtures("paid_at_till")
 
 
 def whole_week():

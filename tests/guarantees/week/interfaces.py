@@ -13,6 +13,7 @@ from distinv import Line, OrderStatus, sync
 from week.shelf import LOCATIONS, MONDAY
 
 _ANSWER_LABELS = {
+    "clear": "clear the shortfalls",
     "update": "change such orders",
     "restock": "(?:put the units back|subtract added)",
 }
@@ -136,7 +137,7 @@ class Files(Interface):
         self._write("adjust", self._rows(event, _losses(event)))
 
     def count(self, event):
-        self._write("set", self._rows(event, event.lines, reason="count"))
+        self._write("set", self._rows(event, event.lines, reason="count"), shortfalls="clear")
 
     def _rows(self, event, lines, **cells):
         cells.update(

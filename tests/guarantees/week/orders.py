@@ -1,4 +1,4 @@
-"""The week's web orders, whose jugs stay on the shelf until they are picked."""
+"""The week's web orders, in a shop that takes their jugs off the shelf when it imports them."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ class Stockroom:
         self._add("order", self._waiting, self._sold_at, row=dict(self._row))
 
     def count(self):
-        """Count as the manual asks, without the imported orders that wait for picking."""
+        """Count the shelf, which lacks the jugs that are set aside for imported orders."""
         self.on_shelf -= self._random.choice([0, 1])  # A jug may have been stolen.
         self._is_counted = not self._waiting
         self._add("count", self.on_shelf - self._waiting, self.now)
