@@ -59,8 +59,17 @@ class Sightings:
             self._remember(reserving.before, reserving.memo)
 
     def _remember(self, order: WaitingOrder, memo: WaitingMemo) -> None:
+        if not self._may_change(order):
+            return
         self._memos.append((order, memo))
         self._job.first_pass.notes[RECORDS_SIGHTINGS] = None
+
+    def _may_change(self, order: WaitingOrder) -> bool:
+        """An order at a location that the credential lacks is left to another importer."""
+        claims = self._backend.claims
+        if claims is None or not claims.locations:
+            return True
+        return all(location in claims.locations for _, location in order.units)
 
     async def plan_absent(self, references: Container[str]) -> None:
         """Plan the waiting orders of the file's source that are not among its references."""
@@ -72,6 +81,7 @@ class Sightings:
             for order in job.ledger.waiting.values()
             if order.memo.source == job.shipping.source and order.reference not in references
         ]
+        orders = list(filter(self._may_change, orders))
         levels = {level for order in orders for level in order.units}
         counts = await latest_counts(self._backend, sorted(levels))
         for order in orders:
