@@ -152,6 +152,15 @@ class Shipping:
         row = replace(row, stage=LEFT)
         return self._placed(order, row, reserved) if order.is_placed else row
 
+    def depends_on_answer(self, verdict: Verdict) -> bool:
+        """Return whether only the meaning of an unknown status can show that a line waits."""
+        has_return_type = any(each.meaning in ("return", "refund") for each in verdict.statuses)
+        if verdict.line.is_negative or has_return_type:
+            return False
+        if not self._applies or self._shipped is not None:
+            return False
+        return self._sign_of(verdict) is Sign.NONE
+
     def _sign_of(self, verdict: Verdict) -> Sign:
         if verdict not in self._signs:
             has_rule = self._statuses.removed.has_rule

@@ -54,8 +54,8 @@ def test_statuses_decide_what_is_sold(
 
 
 ASKED = {
-    "unknown": ("1,A,2,zzz", "zzz", [0, 2, 0, None]),
-    "negated": ("1,A,2,cancellation_refused", "cancellation refused", [0, 2, 0, None]),
+    "unknown": ("1,A,2,zzz", "zzz", [0, 2, 2, 0, None]),
+    "negated": ("1,A,2,cancellation_refused", "cancellation refused", [0, 2, 2, 0, None]),
     "open": ("1,A,2,open", "open", [0, 2]),
     "refunded": ("1,A,2,refunded", "refunded", [2, 0]),
     "partly refunded": ("1,A,2,partially_refunded", "partially refunded", [2]),
@@ -64,7 +64,7 @@ ASKED = {
     "sold and cancelled": ("1,A,2,paid 1,A,2,cancelled", "cancelled", [0, 2]),
     "cancelling line": ("1,A,3,sale 1,A,1,cancellation", "cancellation", [2, 3]),
     "cancelling document": ("1,A,3,Rechnung C1,A,3,Storno", "Storno", [0, 3]),
-    "empty cell": ("1,B,1,cancelled 1,A,2,", "status: (empty)", [0, 2, 0, None]),
+    "empty cell": ("1,B,1,cancelled 1,A,2,", "status: (empty)", [0, 2, 2, 0, None]),
 }
 
 

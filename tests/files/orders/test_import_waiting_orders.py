@@ -86,6 +86,19 @@ def test_unknown_statuses_can_mean_waiting_and_shipped(shop):
     assert shop.stock() == (19, 3)
 
 
+@pytest.mark.parametrize(("answer", "stock"), [("on the shelf", (20, 3)), ("as gone", (17, 0))])
+def test_question_about_an_unknown_status_offers_to_reserve(shop, answer, stock):
+    shop.at(9).load(WOO, woo("processing"))
+    shop.at(10).load(WOO, woo("at the engraver"), answers=[answer])
+    assert shop.stock() == stock
+
+
+@pytest.mark.parametrize("status", ["En cours", "Ready for pickup", "Aguardando", "In de wacht"])
+def test_status_that_a_layout_calls_sold_still_waits_if_its_words_say_so(shop, status):
+    shop.at(9).load(WOO, woo(status), statuses={status: "sold"})
+    assert shop.stock() == (20, 3)
+
+
 def test_line_that_needs_no_shipping_leaves_when_it_is_ordered(shop):
     shop.at(10).count(MUG=17, CUP=20)
     shop.at(11).load(SHOPIFY, *shopify("unfulfilled", "3,MUG,false,pending", "2,CUP,true,pending"))
