@@ -17,7 +17,7 @@ from support.sweeps import sweep
 from distinv import InvalidRequest, InventoryStore, Layout
 from distinv.files.parsing import workbook
 
-pytestmark = pytest.mark.usefixtures("current_files")
+pytestmark = pytest.mark.usefixtures("current_files", "paid_at_till")
 
 SKUS = ["MUG", "CUP"]
 EXTRAS = {
