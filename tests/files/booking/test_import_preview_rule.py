@@ -211,3 +211,17 @@ def test_preview_knows_from_which_location_a_returned_unit_was_sold(tmp_path):
         preview = importer.load("orders", *rows, dry_run=True)
         assert not importer.load("orders", *rows).errors
         check_figures(preview, before, levels_of(shop))
+
+
+def test_undated_line_of_a_dated_order_is_previewed_before_a_count(tmp_path):
+    with DatedShop() as shop:
+        shop.put_item("CUP")
+        shop.receive({"CUP": 5})
+        shop.at(12).count_mugs(4)
+        importer = TextImporter(shop.at(20), tmp_path / "file.csv")
+        rows = "reference,sku,quantity,occurred_at", "1,MUG,6,", f"1,CUP,1,{hour(8).isoformat()}"
+        before = [shop.level("MUG"), shop.level("CUP")]
+        preview = importer.load("orders", *rows, dry_run=True)
+        assert not preview.errors
+        assert not importer.load("orders", *rows).errors
+        check_figures(preview, before, [shop.level("MUG"), shop.level("CUP")])
