@@ -87,7 +87,12 @@ class EarlierLists:
                 continue
             time_us = self._answered_us(overwrite)
             if count and count.applied_seq:  # The list has replaced that count.
+                if count.time_us >= overwrite.time_us:
+                    continue  # That count already contains all that the list can contain.
                 time_us = max(time_us, count.time_us + 1)
+            # A count at the overwrite's own time would replace it. The servers would then compute
+            # the level anew, and drop movements and corrections that were booked on top of it.
+            time_us = min(time_us, overwrite.time_us - 1)
             self._figures[level] = overwrite.quantity
             self.counts[level] = LatestCount(*level, time_us, overwrite.seq + 1, 0)
 

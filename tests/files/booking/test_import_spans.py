@@ -6,6 +6,7 @@ from datetime import timedelta
 import pytest
 from attrs import evolve
 from support.dated_shop import DatedShop, hour
+from support.overwrites import send_overwrite
 
 from distinv import AnswerNeeded, InvalidRequest, Layout, calls
 
@@ -245,6 +246,22 @@ def test_first_list_is_asked_about_once_when_earlier_sales_arrive(shop):
     assert shop.level("CUP").on_hand == 6
     shop.load("orders", "reference,sku,quantity,Date\n3,CUP,1,2026-03-02\n")
     assert shop.level("CUP").on_hand == 5
+
+
+@pytest.mark.usefixtures("paid_at_till")
+def test_answer_about_a_list_keeps_the_goods_of_an_order_that_was_cancelled_since(shop):
+    headings = "reference,sku,quantity,occurred_at,status\n"
+    order = f"1,MUG,3,{hour(8).isoformat()}"
+    shop.at(9).load("orders", f"{headings}{order},paid\n")
+    send_overwrite(shop.at(10), "MUG", 17)
+    shop.at(11).load("orders", f"{headings}{order},cancelled\n")
+    assert shop.mugs == 20
+    shop.at(20).answer("when they were entered", "receive", delivery_at(9))
+    assert shop.mugs == 20
+
+
+def delivery_at(number):
+    return f"sku,quantity,occurred_at\nMUG,5,{hour(number).isoformat()}\n"
 
 
 # --- distinv's own exports ----------------------------------------------------------------------
