@@ -19,7 +19,7 @@ from distinv.api import calls
 from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
 from distinv.api.history.commands import PastCommand
-from distinv.api.history.counts import LatestCount, latest_counts
+from distinv.api.history.counts import AppliedCounts, LatestCount, latest_counts
 from distinv.api.history.latest import entries_at, latest_entries
 from distinv.api.history.names import COUNT
 from distinv.api.history.reading import commands_since, latest_seq, reading_cost
@@ -79,22 +79,31 @@ class EarlierLists:
         for cluster in clusters:
             found |= await _all_overwrites(cluster)
         answered = [level for level in found if found[level].list_name in self._answers]
-        counts = await latest_counts(self._backend, answered)
-        for level in answered:
+        latest = await latest_counts(backend, answered)
+        answered_us = {
+            level: self._answered_us(found[level])
+            for level in answered
+            if not _is_counted(found[level], latest.get(level))
+        }
+        counts = await self._applied(latest, answered_us)
+        for level in answered_us:
             overwrite = found[level]
             count = counts.get(level)
             if _is_counted(overwrite, count):
                 continue
-            time_us = self._answered_us(overwrite)
-            if count and count.applied_seq:  # The list has replaced that count.
-                if count.time_us >= overwrite.time_us:
-                    continue  # That count already contains all that the list can contain.
+            time_us = answered_us[level]
+            if count:  # The list has replaced that count.
                 time_us = max(time_us, count.time_us + 1)
             # A count at the overwrite's own time would replace it. The servers would then compute
             # the level anew, and drop movements and corrections that were booked on top of it.
             time_us = min(time_us, overwrite.time_us - 1)
             self._figures[level] = overwrite.quantity
             self.counts[level] = LatestCount(*level, time_us, overwrite.seq + 1, 0)
+
+    async def _applied(
+        self, latest: Mapping[LevelKey, LatestCount], since_us: Mapping[LevelKey, int]
+    ) -> dict[LevelKey, LatestCount]:
+        return await AppliedCounts(self._backend, happened=True).behind_open_lines(latest, since_us)
 
     def _answered_us(self, overwrite: _Overwrite) -> int:
         text = self._answers[overwrite.list_name]
@@ -120,10 +129,17 @@ class EarlierLists:
                 since_us[level] = max(since_us[level], count.time_us)
         if not since_us:
             return
+        found = await _likely_overwrites(self._backend, since_us)
+        later_us = {
+            level: overwrite.time_us
+            for level, overwrite in found.items()
+            if overwrite.time_us > since_us.get(level, inf)
+        }
+        applied = await self._applied(counts, later_us)
         lists: dict[str, _Overwrite] = {}
-        for level, overwrite in (await _likely_overwrites(self._backend, since_us)).items():
-            is_later = overwrite.time_us > since_us.get(level, inf)
-            if is_later and not _is_counted(overwrite, counts.get(level)):
+        for level in later_us:
+            overwrite = found[level]
+            if not _is_counted(overwrite, applied.get(level)):
                 lists.setdefault(overwrite.list_name, overwrite)
         if lists:
             raise asking(*map(self._question, lists.values()))
@@ -173,8 +189,10 @@ class EarlierLists:
 
 
 def _is_counted(overwrite: _Overwrite, count: LatestCount | None) -> bool:
-    """Return whether a count was entered afterwards, as one is by an answer."""
-    return count is not None and count.applied_seq > overwrite.seq
+    """Return whether a count was entered afterwards, as one is by an answer, or is as recent."""
+    if count is None or not count.applied_seq:
+        return False
+    return count.applied_seq > overwrite.seq or count.time_us >= overwrite.time_us
 
 
 def is_overwrite(kind: str, reason: str) -> bool:

@@ -260,6 +260,17 @@ def test_answer_about_a_list_keeps_the_goods_of_an_order_that_was_cancelled_sinc
     assert shop.mugs == 20
 
 
+@pytest.mark.parametrize("answers", [{}, {"list_times": {"by-hand": "entered"}}])
+def test_open_stocktake_does_not_hide_the_count_that_has_followed_a_list(shop, answers):
+    send_overwrite(shop.at(10), "MUG", 17)
+    shop.at(12).count_mugs(22)
+    shop.at(14).record_count(shop.open_count(), {"MUG": 22})
+    text = delivery_at(9) + f"MUG,2,{hour(11).isoformat()}\n"
+    assert not shop.at(20).load("receive", text, dry_run=True, **answers).largest_changes
+    shop.load("receive", **answers)
+    assert shop.mugs == 22
+
+
 def delivery_at(number):
     return f"sku,quantity,occurred_at\nMUG,5,{hour(number).isoformat()}\n"
 
