@@ -19,6 +19,7 @@ from distinv.api.memos import WithMemo, list_with_memos
 from distinv.inventory.protocol.commands import (
     Amend,
     Backorder,
+    Fulfill,
     FulfillLines,
     LineRow,
     Metadata,
@@ -132,7 +133,11 @@ def changing(
         released = msgspec.structs.replace(order.memo, is_released=True)
         operations += [SetMemo(order.id, released.encode(), about), Release(order.id, about)]
     for parcel, of_parcel in parcels:  # Goods that have left cannot be refused.
-        operations.append(FulfillLines(order.id, lines_of(parcel), as_happened(of_parcel, True)))
+        reported = as_happened(of_parcel, True)
+        if parcel == needed:
+            operations.append(Fulfill(order.id, reported))
+        else:
+            operations.append(FulfillLines(order.id, lines_of(parcel), reported))
     return operations
 
 

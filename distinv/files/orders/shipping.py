@@ -29,7 +29,7 @@ from distinv.files.orders.stages import (
     sign_of_line,
 )
 from distinv.files.orders.verdicts import Role, Verdict
-from distinv.files.questions import answer
+from distinv.files.questions import answer, asking
 from distinv.files.reading.import_rows import ImportRow
 from distinv.files.suggesting.columns import system_of
 from distinv.files.timing.departures import dates_are_departures, order_dates, shipping_dates
@@ -115,7 +115,7 @@ class Shipping:
     # --- the lines of an order ------------------------------------------------------------------
 
     def place(self, order: FileOrder) -> None:
-        """Give the order's rows their stages and times. This may reject lines, or ask."""
+        """Give the order's rows their stages and times, or reject them. Raises AnswerNeeded."""
         if not self._applies:
             return
         reserved = self._ledger.waiting.get(order.reference)
@@ -140,7 +140,7 @@ class Shipping:
             sign = Sign.SHIPPED if self._shipping_date(order, row) else Sign.UNSHIPPED
         if sign is Sign.PAID and not self._shows_waiting and reserved is None:
             if not self._is_sold(order):
-                self._first_pass.ask(order.reference, [row.line], paid_question(verdict))
+                raise asking(paid_question(verdict))
             return row
         if sign in (Sign.NONE, Sign.GONE):
             is_at_once = sign is Sign.GONE and reserved is None
