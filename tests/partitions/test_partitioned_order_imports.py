@@ -143,3 +143,15 @@ async def test_goods_that_were_put_back_by_hand_are_recorded_once(tmp_path: Path
         for options in question.answers[1].options, {}:
             assert (await shop.import_file(path, kind="orders", **options)).errors == ()
             assert await stock(shop) == UNSOLD
+
+
+@pytest.mark.slow
+async def test_unshipped_orders_stop_the_import_until_they_are_left_out(tmp_path: Path) -> None:
+    async with stocked() as (shop, _):
+        path = export(tmp_path / "orders.csv", "processing")
+        (question,) = (await shop.import_file(path, kind="orders")).questions
+        options = {"kind": "orders", **question.answers[0].options}
+        report = await shop.import_file(path, **options)
+        assert (report.errors, report.without_effect, await stock(shop)) == ((), 3, UNSOLD)
+        await shop.import_file(export(path, "completed"), **options)
+        assert await stock(shop) == SOLD

@@ -15,9 +15,9 @@ def hour(number: float) -> datetime:
 class DatedShop(InventoryStore):
     """A shop that received 20 of MUG three days ago."""
 
-    def __init__(self, *path) -> None:
+    def __init__(self, *path, **options) -> None:
         self._hour = -72
-        super().__init__(*path, clock=lambda: int(hour(self._hour).timestamp()) * 10**6)
+        super().__init__(*path, clock=lambda: int(hour(self._hour).timestamp()) * 10**6, **options)
         self.put_item("MUG")
         self.receive({"MUG": 20})
 

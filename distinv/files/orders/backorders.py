@@ -19,7 +19,6 @@ from distinv.api.memos import WithMemo, list_with_memos
 from distinv.inventory.protocol.commands import (
     Amend,
     Backorder,
-    Fulfill,
     FulfillLines,
     LineRow,
     Metadata,
@@ -123,21 +122,20 @@ def changing(
         of_order = msgspec.structs.replace(about, reference=reference or about.reference)
         backorder = Backorder(lines_of(units), MAIN, None, as_happened(of_order, True))
         return [backorder, SetMemo(None, memo.encode(), about)]
-    needed = sum([parcel for parcel, _ in parcels], units)
-    operations: list[Operation] = [
-        Amend(order.id, lines_of(needed or order.units), order.version, about)
-    ]
+    needed = units.copy()
+    for parcel, _ in parcels:
+        needed.update(parcel)
+    operations: list[Operation] = []
+    # Shipping exactly the open lines needs no guard, as it fails if any of them has gone.
+    if units or needed != order.units:
+        operations.append(Amend(order.id, lines_of(needed or order.units), order.version, about))
     if units:
         operations.append(SetMemo(order.id, memo.encode(), about))
     if not needed:
         released = msgspec.structs.replace(order.memo, is_released=True)
         operations += [SetMemo(order.id, released.encode(), about), Release(order.id, about)]
     for parcel, of_parcel in parcels:  # Goods that have left cannot be refused.
-        reported = as_happened(of_parcel, True)
-        if parcel == needed:
-            operations.append(Fulfill(order.id, reported))
-        else:
-            operations.append(FulfillLines(order.id, lines_of(parcel), reported))
+        operations.append(FulfillLines(order.id, lines_of(parcel), as_happened(of_parcel, True)))
     return operations
 
 

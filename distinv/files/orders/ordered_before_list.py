@@ -68,6 +68,8 @@ class OrdersBeforeList:
         choice = self._table.options.ordered_units
         if choice == "ignore" or not self._job.shipping.may_be_woocommerce:
             return
+        if self._backend.is_partitioned:  # No order waits there.
+            return
         await self._find_figures(answered)
         if not self._figures:
             return

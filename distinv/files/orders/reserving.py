@@ -25,6 +25,7 @@ from distinv.files.questions import answer
 from distinv.files.reading.import_rows import ImportRow
 from distinv.files.reading.table import Table
 from distinv.files.timing.moved import span_of
+from distinv.files.timing.spans import Span
 from distinv.inventory.protocol.level_key import LevelKey
 from distinv.model import Question
 
@@ -134,6 +135,19 @@ class Reserver:
         if not self._ledger.is_sold_early(order.reference) or not self._may_reserve(order):
             return False
         return any(row.stage == WAITING or row.is_placed for row in order.of("sold"))
+
+    def early_sales(self, orders: Iterable[FileOrder]) -> list[tuple[ImportRow, Span]]:
+        """Return the times of the early sales, which a later stock list may have left out or not.
+
+        `timing` then asks when such a list was true, which makes it a count.
+        """
+        if self._table.options.counted_cancellations == "restock":
+            return []
+        sales = []
+        for order in filter(self.may_convert, orders):
+            sold_us = self._ledger.last_booked_us(order.reference)
+            sales += [(row, Span(sold_us, sold_us)) for row in order.of("sold")]
+        return sales
 
     def convert(self, plan: OrderPlan, comparison: OrderComparison) -> None:
         """Take back an early sale whose goods wait, or were counted before they may have left."""

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from distinv._util.messages import Message
 from distinv.api.backend import Backend
 from distinv.api.history.counts import latest_counts
-from distinv.errors import IdempotencyKeyReused, ReservationClosed, StaleVersion
+from distinv.errors import IdempotencyKeyReused, QuantityExceeded, ReservationClosed, StaleVersion
 from distinv.files.booking.importing import in_parts
 from distinv.files.orders.backorders import WaitingMemo, WaitingOrder
 from distinv.files.orders.importing import OrderImport
@@ -35,7 +35,7 @@ RECORDS_SIGHTINGS = Message(
 """The note of an import that has memos to write, even if none of its lines is applied."""
 _MEMOS_MAX = 100
 """Maximum number of memos that one command replaces."""
-_CHANGED_MEANWHILE = (IdempotencyKeyReused, ReservationClosed, StaleVersion)
+_CHANGED_MEANWHILE = (IdempotencyKeyReused, QuantityExceeded, ReservationClosed, StaleVersion)
 
 
 class Sightings:

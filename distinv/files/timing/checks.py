@@ -56,6 +56,8 @@ class TimeChecks:
             return
         await self._lists.load(job.spooled_rows())
         job.preview.counts.assume(self._lists.counts)
+        if isinstance(booking, OrderBooking):
+            booking.assume_counts(self._lists.counts)
 
     async def _ask_about_figures(self, booking: BatchImport, path: Path) -> None:
         await skip_unedited_figures(
@@ -74,7 +76,7 @@ class TimeChecks:
             returns = []
             departures = Departures()
             if isinstance(booking, OrderBooking):
-                returns = booking.undated_returns()
+                returns = booking.other_spans()
                 departures = booking.departures()
             else:
                 await booking.find_sent_batches()

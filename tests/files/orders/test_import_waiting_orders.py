@@ -12,8 +12,9 @@ from support.files.waiting_shop import (
     stamp,
     woo,
 )
+from support.inventory.archiving import archive_up_to
 
-from distinv import Layout, Line
+from distinv import InvalidRequest, Layout, Limits, Line
 
 pytestmark = pytest.mark.slow
 
@@ -596,3 +597,32 @@ def test_undo_does_not_reserve_goods_that_were_returned(shop):
     shop.load(PLAIN, "1-R,MUG,-1,")
     shop.undo_import(report.import_id)
     assert shop.stock() == (20, 2)
+
+
+# --- limits -----------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("dry_run", [True, False])
+def test_import_that_would_exceed_the_limit_on_reservations_books_nothing(tmp_path, dry_run):
+    with WaitingShop(tmp_path, limits=Limits(reservations_max=3)) as shop:
+        shop.reserve({"CUP": 1})
+        shop.load(PLAIN, "1,MUG,3,processing")
+        lines = "2,MUG,1,processing", "2,CUP,1,processing"
+        path = shop.write(PLAIN, "3,MUG,1,completed", *lines)
+        with pytest.raises(InvalidRequest, match="to 4 lines"):
+            shop.import_file(path, kind="orders", dry_run=dry_run)
+        assert shop.stock() == (20, 3)
+        shop.load(PLAIN, "1,MUG,3,completed", *lines)
+        assert shop.stock() == (17, 1)
+
+
+@pytest.mark.parametrize("status", ["processing", "completed"])
+def test_archive_leaves_a_waiting_order_known(shop, status):
+    shop.load(WOO, woo("processing"), woo("completed", number=2))
+    shop.at(24 * 9).receive({"CUP": 1})
+    shop.at(24 * 18).receive({"CUP": 1})
+    archive_up_to(shop, shop.seq - 1)
+    shop.load(WOO, woo(status))
+    assert shop.stock() == ((17, 3) if status == "processing" else (14, 0))
+    (question,) = shop.questions(WOO, woo(status), woo("processing", number=2))
+    assert question.kind == "archived_order"

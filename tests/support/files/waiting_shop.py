@@ -44,8 +44,8 @@ def shopify(
 class WaitingShop(DatedShop):
     """A shop that received 20 each of MUG and CUP three days ago."""
 
-    def __init__(self, folder: Path) -> None:
-        super().__init__()
+    def __init__(self, folder: Path, **options: Any) -> None:
+        super().__init__(**options)
         self._folder = folder
         self.put_item("CUP")
         self.receive({"CUP": 20})
