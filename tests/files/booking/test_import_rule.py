@@ -11,7 +11,7 @@ from distinv import AnswerNeeded, InventoryStore, Layout
 from distinv.files.suggesting.topics import subject_of
 from distinv.files.words import vocabulary, words_for
 
-pytestmark = pytest.mark.usefixtures("current_files")
+pytestmark = pytest.mark.usefixtures("current_files", "paid_at_till")
 
 SKUS = ["CUP", "JUG", "PAN"]
 

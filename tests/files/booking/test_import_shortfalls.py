@@ -7,7 +7,7 @@ from support.files.text_imports import TextImporter
 from distinv import AnswerNeeded, Line
 from distinv.files.booking.batching import BATCH_ROWS
 
-pytestmark = pytest.mark.usefixtures("current_files")
+pytestmark = pytest.mark.usefixtures("current_files", "paid_at_till")
 
 
 @pytest.fixture

@@ -14,6 +14,8 @@ from distinv import Layout
 from distinv.errors import InvalidRequest
 from distinv.model import datetime_of
 
+pytestmark = pytest.mark.usefixtures("paid_at_till")
+
 NO_BAGS = {"unlisted_items": ["BAG"]}
 
 
