@@ -136,7 +136,10 @@ class MovementCheck:
         self._table = table
         self._spans = table.spans
         self._movements = movements
+        self._known_us: dict[LevelKey, int] = {}
+        """The time of each level's latest count before the booking."""
         self._counted_us: dict[LevelKey, int] = {}
+        """The same without the levels whose goods all move now, and so follow every count."""
         self._booked_as_now: set[LevelKey] = set()
         """The levels of the rows that have no time, or one that the servers do not believe yet."""
 
@@ -144,10 +147,17 @@ class MovementCheck:
         """Raise AnswerNeeded, or InvalidRequest if no answer can make the stock right."""
         backend = self._backend
         starts_us = await backend.run_blocking(partial(self._earliest_starts, happened=happened))
-        counts = await latest_counts(backend, sorted(starts_us)) | lists.counts
-        await lists.ask(starts_us, counts)
-        self._counted_us = {level: count.time_us for level, count in counts.items()}
-        if counts or self._departures.absent:
+        latest = await latest_counts(backend, sorted({*starts_us, *self._booked_as_now}))
+        await lists.ask(starts_us, latest | lists.counts)
+        self._known_us = {level: count.time_us for level, count in latest.items()}
+        for level, count in lists.counts.items():  # An open stocktake may have followed the list.
+            self._known_us[level] = max(count.time_us, self._known_us.get(level, 0))
+        self._counted_us = {
+            level: time_us
+            for level, time_us in self._known_us.items()
+            if level in starts_us or level in lists.counts
+        }
+        if self._counted_us or self._departures.absent:
             await backend.run_blocking(self._ask_about_columns)
             await backend.run_blocking(partial(self._ask_about_spans, lists, happened=happened))
 
@@ -157,7 +167,7 @@ class MovementCheck:
         for level, count in (await latest_counts(backend, sorted(self._booked_as_now))).items():
             # Each partition has its own seqs.
             may_precede_row = backend.is_partitioned or count.applied_seq < last_seq
-            if may_precede_row and count.time_us > self._counted_us.get(level, 0):
+            if may_precede_row and count.time_us > self._known_us.get(level, 0):
                 return True
         return False
 
@@ -248,7 +258,7 @@ class MovementCheck:
                 inside[span.name][key_of(row)] = counted_us
                 spans[span.name] = span
             elif span.end_us < counted_us:
-                lists.check_earlier_row(key_of(row))
+                lists.check_earlier_row(key_of(row), span.end_us)
                 if row.about.reference not in self._departures.reserved:
                     recent_us = max(recent_us, self._spans.booking_time_us(written) or 0)
         if inside:

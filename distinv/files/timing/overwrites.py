@@ -156,9 +156,10 @@ class EarlierLists:
         entered = answer(label, list_times={overwrite.list_name: ENTERED})
         return Question(FIGURES_TIME, overwrite.list_name, text, (entered,))
 
-    def check_earlier_row(self, level: LevelKey) -> None:
+    def check_earlier_row(self, level: LevelKey, moved_us: int) -> None:
         """Raise PermissionDenied if a row precedes a count that this client cannot record."""
-        if level in self.counts and not self._may_count(level):
+        count = self.counts.get(level)
+        if count and moved_us < count.time_us and not self._may_count(level):
             raise PermissionDenied(
                 Message(
                     "nothing was booked, because a stock list already includes some of these "

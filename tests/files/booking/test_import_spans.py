@@ -9,6 +9,7 @@ from support.dated_shop import DatedShop, hour
 from support.overwrites import send_overwrite
 
 from distinv import AnswerNeeded, InvalidRequest, Layout, calls
+from distinv.files.timing.checks import RECOUNT
 
 DELIVERY = "sku,quantity\nMUG,5\n"
 LIST = "sku,on_hand\nMUG,20\n"
@@ -269,6 +270,20 @@ def test_open_stocktake_does_not_hide_the_count_that_has_followed_a_list(shop, a
     assert not shop.at(20).load("receive", text, dry_run=True, **answers).largest_changes
     shop.load("receive", **answers)
     assert shop.mugs == 22
+
+
+def test_answer_about_a_list_does_not_hide_a_later_line_of_an_open_stocktake(shop):
+    send_overwrite(shop.at(-20), "MUG", 17)
+    shop.at(12).record_count(shop.open_count(), {"MUG": 12})
+    options = {"list_times": {"by-hand": "entered"}}
+    question = shop.at(30).question("receive", "sku,quantity,Date\nMUG,5,2026-03-02\n", **options)
+    assert question.kind == "moved"
+
+
+def test_count_before_the_import_is_no_reason_to_count_again(shop):
+    shop.at(12).count_mugs(20)
+    report = shop.at(20).load("receive", DELIVERY, occurred_at="now")
+    assert RECOUNT not in report.notes
 
 
 def delivery_at(number):
