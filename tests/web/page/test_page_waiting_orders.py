@@ -9,6 +9,7 @@ import pytest
 from support.web.asgi_shop import running_page
 from support.web.tab import Tab
 
+from distinv.api.backend import backend_of
 from distinv.testing import MemoryCluster, jumping_clock
 from distinv.web import make_app
 
@@ -147,3 +148,11 @@ async def test_orders_wait_and_leave_over_http(client):
         (question,) = (await post("completed"))["questions"]
         await post("completed", question["answers"][1]["usage"])
     assert await stock(client) == (27, 0)
+
+
+async def test_client_knows_a_raised_limit_on_reservations(client):
+    backend = backend_of(client)
+    assert not await backend.has_room_for(100_001)
+    await client.limits(reservations_max=200_000)
+    assert await backend.has_room_for(100_001)
+    assert not await backend.has_room_for(200_001)

@@ -84,7 +84,8 @@ class ReserveFrom(BaseOperation, frozen=True, tag=24):
 class Backorder(BaseOperation, frozen=True, tag=28):
     """Create a reservation that waits for its goods.
 
-    Only `Checkout` sends it with `Happened`, for goods that have left, and fulfills it next.
+    `Checkout` sends it with `Happened` for goods that have left, and an import for goods that are
+    sold.
     """
 
     lines: tuple[LineRow, ...]
