@@ -146,7 +146,13 @@ async def test_imported_cancellation_has_the_time_of_its_sale(tmp_path: Path) ->
         async def rows_after_import(status: str) -> int:
             lines = "".join(f"O1,{sku},2,{status},{sold_at}\n" for sku in SKUS)
             path.write_text(f"reference,sku,quantity,status,occurred_at\n{lines}")
-            imported = await shop.import_file(path, kind="orders", statuses={status: status})
+            imported = await shop.import_file(
+                path,
+                kind="orders",
+                statuses={status: status},
+                counted_cancellations="ignore",
+                came_back={f"O1: {sku}": "yes" for sku in SKUS},
+            )
             assert not imported.errors
             return (await shop.export(path, what="report", until=sold_at, dated_by="event")).rows
 
@@ -167,7 +173,10 @@ async def test_imported_cancellation_has_the_time_of_each_line(
         for first, second in [("sold", "sold"), *[(step, "cancel") for step in steps]]:
             lines = f"O1,{A},2,{first},{march}\nO1,{A},3,{second},{april}\n"
             path.write_text(f"reference,sku,quantity,status,occurred_at\n{lines}")
-            await shop.import_file(path, kind="orders", statuses={first: first, second: second})
+            statuses = {first: first, second: second}
+            # The shop's first delivery was entered after these sales, but has other goods.
+            came_back = {f"O1: {A}": "yes"}
+            await shop.import_file(path, kind="orders", statuses=statuses, came_back=came_back)
         booked = [(entry.delta, entry.occurred_at) for entry in await shop.ledger(reference="O1")]
         assert sorted(booked) == [(-3, april), (-2, march), (2, march), (3, april)]
 
