@@ -27,8 +27,7 @@ def meaning_of(column: TimeColumn) -> DateMeaning:
     if words_for("time_unrelated").occurs_in(heading):
         return DateMeaning.UNRELATED
     if table.wanted.subject == "stock":
-        is_counted = words_for("time_of_count", "time_of_event").occurs_in(heading)
-        return DateMeaning.EVENT if is_counted else DateMeaning.UNKNOWN
+        return DateMeaning.EVENT if _names_this_count(column) else DateMeaning.UNKNOWN
     if words_for("time_of_event").occurs_in(heading):
         return DateMeaning.EVENT
     if table.kind != "orders" and words_for("time_of_arrival").occurs_in(heading):
@@ -40,6 +39,17 @@ def meaning_of(column: TimeColumn) -> DateMeaning:
         return DateMeaning.EARLIEST
     # The time of day in a report's title says when it was made, and not when its goods left.
     return DateMeaning.UNKNOWN if ":" in column.title_time else DateMeaning.EVENT
+
+
+def _names_this_count(column: TimeColumn) -> bool:
+    """Return whether a heading is like `Counted on`. A further word may mean another count."""
+    counted = words_for("time_of_count", "time_of_event")
+    if not counted.occurs_in(column.heading):
+        return False
+    if column.title_time:  # A title may also name the shop or a person.
+        return True
+    harmless = words_for("time_plain", "around_time").keys
+    return harmless.issuperset(counted.others_in(column.heading.partition("(")[0]))
 
 
 def is_departure(column: TimeColumn) -> bool:
