@@ -1,5 +1,8 @@
 """An import job that gives the right stock on release 0.3, 0.4 or 0.5 gives it today too.
 
+It may need the answers that the changelog's upgrade steps name: the time of an undated stock list,
+and that an extra column does not matter. Any other stop is a failure.
+
 Set DISTINV_NIGHTLY_SEEDS=0:300 to run more jobs, and pass `-s` to see how many were right.
 """
 
@@ -7,6 +10,8 @@ from __future__ import annotations
 
 import json
 import os
+import re
+import shlex
 import subprocess
 import sys
 from collections import Counter
@@ -37,6 +42,9 @@ UPGRADES = (
     ("0.3", "0.4", "today", "today"),
 )
 """The version that runs each night."""
+UPGRADE_ANSWER = re.compile(
+    r"^  to (?:ignore the column|take the figures as true now): +(.*)", re.M
+)
 
 
 @frozen
@@ -78,14 +86,27 @@ def start(source):
     )
 
 
-def first_failure(job, versions, importers) -> Failure | None:
+def run_night(importer, folder, arguments):
+    request = {"folder": folder, "arguments": arguments, "opening": OPENING}
+    print(json.dumps(request), file=importer.stdin, flush=True)
+    return json.loads(importer.stdout.readline())
+
+
+def first_failure(job, versions, importers, *, gives_answers=False) -> Failure | None:
     """Run a job in a new shop, until a night stops or leaves the wrong stock."""
     with TemporaryDirectory() as folder:
         for number, (night, version) in enumerate(zip(job.nights, versions, strict=True)):
             Path(folder, night.file_name).write_bytes(night.content)
-            request = {"folder": folder, "arguments": night.arguments, "opening": OPENING}
-            print(json.dumps(request), file=importers[version].stdin, flush=True)
-            result = json.loads(importers[version].stdout.readline())
+            arguments = list(night.arguments)
+            result = run_night(importers[version], folder, arguments)
+            answered = set()
+            while gives_answers and version == "today" and result["status"]:
+                answers = set(UPGRADE_ANSWER.findall(result["output"])) - answered
+                if not answers:
+                    break
+                answered |= answers
+                arguments += shlex.split(" ".join(sorted(answers)))
+                result = run_night(importers[version], folder, arguments)
             if result["status"] or result["stock"] != night.stock:
                 return Failure(version, number, not result["status"], result["output"])
     return None
@@ -109,7 +130,7 @@ def test_nightly_job_that_was_right_stays_right(importers, make_job, usual_seeds
             is_promised = "0.3" in right_on if versions[0] == "0.3" else bool(right_on)
             if not is_promised and versions[0] != "today":
                 continue
-            failure = first_failure(job, versions, importers)
+            failure = first_failure(job, versions, importers, gives_answers=is_promised)
             if failure is None:
                 counts[" ".join(versions)] += 1
                 continue

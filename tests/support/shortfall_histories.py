@@ -376,7 +376,10 @@ class History:
         row = f"{key.sku},{key.location},{units},{name}"
         self.file.write_text(f"sku,location,{amount},reference\n{row}\n")
         seq = self.store.seq
-        report = self.store.import_file(self.file, kind=kind, import_id=name, occurred_at="now")
+        answers = {"shortfalls": "clear"} if kind == "set" else {}
+        report = self.store.import_file(
+            self.file, kind=kind, import_id=name, occurred_at="now", **answers
+        )
         assert report.applied == is_allowed
         if not is_allowed:
             assert self.store.seq == seq, "the preview has missed a shortage"

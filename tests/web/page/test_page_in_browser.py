@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
+from datetime import UTC, datetime
 from types import SimpleNamespace
 
 import pytest
@@ -411,7 +412,9 @@ def test_upload_shows_the_tick_of_its_kind_and_a_change_needs_a_new_preview(shop
     page.locator("[name=kind][value=orders]").check()
     expect(happened).to_be_visible()
     happened.uncheck()
-    content = b"order,sku,quantity\nA,TEE,2\nB,MUG,1\n"
+    # Other tests have counted in this shop, so lines without a time would get a question.
+    now = datetime.now(UTC).isoformat()
+    content = f"order,sku,quantity,occurred_at\nA,TEE,2,{now}\nB,MUG,1,{now}\n".encode()
     file = {"name": "kasse.csv", "mimeType": "text/csv", "buffer": content}
     page.locator("[type=file]").set_input_files(file)
     page.locator("#upload button").click()
