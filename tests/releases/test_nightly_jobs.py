@@ -1,7 +1,7 @@
 """An import job that gives the right stock on release 0.3, 0.4 or 0.5 gives it today too.
 
 It may need the answers that the changelog's upgrade steps name: the time of an undated stock list,
-and that an extra column does not matter. Any other stop is a failure.
+and that an extra column or a subheading does not matter. Any other stop is a failure.
 
 Set DISTINV_NIGHTLY_SEEDS=0:300 to run more jobs, and pass `-s` to see how many were right.
 """
@@ -42,9 +42,14 @@ UPGRADES = (
     ("0.3", "0.4", "today", "today"),
 )
 """The version that runs each night."""
-UPGRADE_ANSWER = re.compile(
-    r"^  to (?:ignore the column|take the figures as true now): +(.*)", re.M
+UPGRADE_ANSWERS = (
+    "take the figures as true now",
+    "ignore the column",
+    "ignore these columns",
+    "import these lines",
+    "take the numbers as they are",
 )
+OFFERED_ANSWER = re.compile(rf"^  to (?:{'|'.join(UPGRADE_ANSWERS)}): +(.*)", re.MULTILINE)
 
 
 @frozen
@@ -101,7 +106,7 @@ def first_failure(job, versions, importers, *, gives_answers=False) -> Failure |
             result = run_night(importers[version], folder, arguments)
             answered = set()
             while gives_answers and version == "today" and result["status"]:
-                answers = set(UPGRADE_ANSWER.findall(result["output"])) - answered
+                answers = set(OFFERED_ANSWER.findall(result["output"])) - answered
                 if not answers:
                     break
                 answered |= answers
