@@ -97,6 +97,8 @@ def test_shop_of_the_quick_start_survives_the_loss_of_its_data(tmp_path, monkeyp
             file = {"name": "list.csv", "mimeType": "text/csv", "buffer": content}
             page.set_input_files("[name=file]", file)
             click(page, "Show the preview")
+            page.get_by_label("Take the figures as true now").check()
+            click(page, "Update the preview")
             click(page, "Book the file")
             page.locator("#booked").wait_for()
             page.goto(url)
