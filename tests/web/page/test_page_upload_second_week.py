@@ -88,7 +88,7 @@ async def test_preview_names_the_items_that_a_list_lacks(tab, client):
     assert "keep their stock" not in await tab.upload("sku,location,on_hand\nJUG,van,2\n")
 
 
-async def test_doubt_with_a_single_answer_is_a_remark(tab, client):
+async def test_pending_line_of_a_fulfilled_order_is_asked_about(tab, client):
     await client.set_on_hand("MUG", 40, force=True)
     await tab.upload(
         "Name,Fulfillment Status,Fulfilled at,Lineitem quantity,Lineitem sku,"
@@ -96,11 +96,12 @@ async def test_doubt_with_a_single_answer_is_a_remark(tab, client):
         "#1,fulfilled,2020-03-13 12:00Z,5,MUG,fulfilled\n#1,,,1,MUG,pending\n",
         "orders",
     )
-    assert "whether they need shipping" in above_buttons(tab)
-    assert tab.text.count("whether they need shipping") == 1
-    assert "Questions about this file" not in tab.text
+    assert "whether they need shipping" in tab.text
+    assert "Questions about this file" in tab.text
+    await choose(tab, "removed")
     await tab.press("Book the file")
     assert await mugs(client) == 40
+    assert await client.available("MUG") == 40
 
 
 async def test_delivery_that_was_booked_a_month_ago_is_asked_about(tab, client, monkeypatch):
