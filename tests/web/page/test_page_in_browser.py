@@ -432,7 +432,7 @@ def test_upload_shows_the_tick_of_its_kind_and_a_change_needs_a_new_preview(shop
 def test_book_appears_only_once_the_questions_are_answered(shop, page):
     page.goto("/ui/files?lang=de&location=main")
     page.locator("[name=kind][value=set]").check()
-    content = b"sku,on_hand,Zorp\nTEE,5,4\nSALZ,3,3\n"
+    content = b"sku,on_hand,Zorp\nKAKAO,5,4\nSALZ,3,3\n"
     file = {"name": "lager.csv", "mimeType": "text/csv", "buffer": content}
     page.locator("[type=file]").set_input_files(file)
     page.locator("#upload button").click()
@@ -447,7 +447,7 @@ def test_book_appears_only_once_the_questions_are_answered(shop, page):
         page.locator("#update").click()
     book.click()
     expect(page.locator("#booked")).to_be_visible()
-    assert shop.client.level("TEE").on_hand == 4
+    assert shop.client.level("KAKAO").on_hand == 4
 
 
 def test_large_file_for_the_web_shop_is_downloaded_and_the_answer_is_not_kept(shop, browser):

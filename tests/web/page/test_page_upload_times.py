@@ -134,10 +134,11 @@ async def test_orders_of_the_day_of_a_count_are_asked_about(tab):
 
 
 @pytest.mark.parametrize("is_declined", [False, True])
-async def test_names_are_offered(client, tab, is_declined):
+async def test_likely_names_are_read_unless_their_column_is_ignored(client, tab, is_declined):
     await preview(tab, "Code,Product,Cost,Price,In stock\nPOT,Tea pot,2,5,7\n", "set", typed(1))
-    label = "Ignore the column" if is_declined else "as the name"
-    await tab.form("answer").submit(tab, **tab.choice(label))
+    if is_declined:
+        (field,) = [name for name, role in tab.form("answer").fields.items() if role == "name"]
+        await tab.form("answer").submit(tab, **{field: "ignore"})
     await tab.form("book").submit(tab)
     assert (await client.get_item("POT")).name == ("" if is_declined else "Tea pot")
     assert (await client.level("POT")).on_hand == 7
