@@ -48,7 +48,7 @@ async def entries_at(
 async def _seq_before(cluster: Backend, time_us: int) -> int | None:
     """Return a value of the filter `since` that leaves out no entry from a time on.
 
-    The servers would have to search for a time anew in each query.
+    The servers would have to search for a time again in each query.
     """
     if time_us <= 0:
         return None

@@ -26,7 +26,7 @@ REPEATED_FILE = "repeated_file"
 RECENT_US = 14 * 24 * 3_600 * SECOND
 """Time for which a document without a key may come again in another form."""
 TELLING_ROWS = 5
-"""Reports of sales with this many rows are not equal by chance."""
+"""Equal reports of sales with this many rows are taken for a repeat."""
 _IMPORTS_OFFERED = 4
 
 
@@ -37,7 +37,7 @@ class Decision(NamedTuple):
 
 
 Numbers: TypeAlias = Literal["notes", "orders", "unclear"]
-"""What the references number. A purchase order is no key, because it can arrive in parts."""
+"""The kind of the references. A purchase order is no key, because it can arrive in parts."""
 BOOK = Decision("book")
 
 

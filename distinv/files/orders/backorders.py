@@ -35,7 +35,7 @@ _STATES: tuple[ReservationState, ...] = ("waiting", "committed")
 
 
 class WaitingMemo(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """What imports know about a waiting order. This is stored, so a new field needs a default."""
+    """The facts about a waiting order. They are stored, so a new field needs a default."""
 
     source: str
     """The shop that the order is from. The files of another source say nothing about it."""

@@ -12,7 +12,7 @@ from distinv.model import Question
 
 
 class Sign(Enum):
-    """What a status says about the goods. Of several, the first in this list decides."""
+    """The meaning of a status for the goods. Of several, the first in this list decides."""
 
     SHIPPED = auto()
     """They have left, at a time that the status does not tell."""

@@ -30,7 +30,7 @@ RETURNS_ARE_LISTED = answer(
 
 
 class Departures(NamedTuple):
-    """What an import of orders knows about its spans, for the questions in `moved`."""
+    """The facts about the spans of imported orders, for the questions in `moved`."""
 
     are_placed: bool = False
     """Whether the file shows when its goods left, so that no other column of dates can."""
