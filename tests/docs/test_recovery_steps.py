@@ -41,6 +41,8 @@ ADDRESSES = {
     "10.1.0.5": "branch-1",
 }
 PATIENCE_S = 90
+JOINED = ("learner", "follower", "leader")
+"""The roles of a server that the leader knows. A `blank` server is listed before it has joined."""
 
 
 def at(time: str) -> datetime:
@@ -106,7 +108,7 @@ class Shop:
             case ["distinv", "serve", "--data", name, *options]:
                 self.serve(name, *options)
                 if len(self._servers) > 1:
-                    self.wait_for(lambda servers: name in servers)
+                    self.wait_for(lambda servers: servers.get(name, {}).get("role") in JOINED)
             case ["distinv", "status"]:
                 self.wait_for(bool)
             case ["distinv", "recover", "--data", name]:
