@@ -3,7 +3,8 @@
 One such word shows that the file's author leaves out the signs. Each reason then needs an answer,
 because `found` may stand beside `broken`. The option `statuses` has the answers.
 
-A delivery cannot subtract goods, so it only asks whether such a title is harmless.
+A delivery cannot subtract goods, so it only asks whether such a title is harmless. So it does for
+a title such as `Quotation`.
 """
 
 from __future__ import annotations
@@ -17,10 +18,14 @@ from distinv.files.reading.columns import positions_of
 from distinv.files.reading.corrections import EMPTY, is_negative, negated, whole_of
 from distinv.files.reading.row_reader import Row
 from distinv.files.reading.table import Table
-from distinv.files.words import MONTH_NAMES, words_for
+from distinv.files.words import MONTH_NAMES, Words, words_for
 from distinv.model import Question
 
 LOSSES = words_for("mark_loss", "topic_defect", "mark_sent_away")
+_SALES = words_for("title_sales")
+_OUTGOING = words_for("mark_loss", "topic_defect", "mark_sent_away", "title_sales")
+_OTHER_DOCUMENTS = words_for("title_no_delivery")
+_DELIVERY = words_for("title_delivery", "topic_received")
 _AROUND_LOSS = words_for("around_loss", *MONTH_NAMES).keys
 _SUFFIX = " (unsigned)"
 """This keeps an answer about the reason `Damaged` from redefining the status `Damaged`."""
@@ -65,7 +70,8 @@ class Losses:
             self._unanswered[text] = None
         if not self._names_loss:
             texts = [text, str(row.values.get("note", ""))]
-            self._names_loss = meaning == "out" or any(map(LOSSES.occurs_in, texts))
+            has_word = bool(self._loss_in_titles) or any(map(LOSSES.occurs_in, texts))
+            self._names_loss = meaning == "out" or has_word
         return meaning == "out" and not self._states_directions
 
     def questions(self) -> list[Question]:
@@ -80,28 +86,39 @@ class Losses:
         return [_ask_about(text) for text in self._unanswered]
 
     def _questions_about_delivery(self) -> list[Question]:
-        """Ask about a title like `Breakages`, but not `Report breakages within three days`."""
+        """Ask about a title which says that the goods went out, or have not been sent."""
         for text in self._titles():
-            word = LOSSES.first_in(text)
-            is_whole_title = _AROUND_LOSS.issuperset(LOSSES.others_in(text))
-            if word and is_whole_title and self._answers.get(word) != "in":
+            if word := _whole_title(text, _OUTGOING):
                 cause = Message(
                     "the file is headed {text!r:.60}, but a delivery adds to the stock. If these "
                     "goods went out, import the file as adjustments",
                     text=text,
                 )
+            elif (word := _whole_title(text, _OTHER_DOCUMENTS)) and not self._confirms_delivery():
+                cause = Message(
+                    "the file is headed {text!r:.60}, so these goods may not have arrived",
+                    text=text,
+                )
+            else:
+                continue
+            if self._answers.get(word) != "in":
                 add = answer(Message("add these lines"), statuses={word + _SUFFIX: "in"})
                 return [Question("status", word, cause, (add,))]
         return []
 
+    def _confirms_delivery(self) -> bool:
+        """Return whether a title such as `Purchase order 12` is only a delivery's reference."""
+        texts = [*self._titles(), *self._quantity_labels()]
+        return any(map(_DELIVERY.occurs_in, texts))
+
     @cached_property
     def _loss_in_titles(self) -> str:
-        """The word for a loss that concerns every line, or else "".
+        """The word for a loss or a sale that concerns every line, or else "".
 
         The rest of its title is left out, because that may change with each week.
         """
         for text in [*self._quantity_labels(), *self._titles()]:
-            if word := LOSSES.first_in(text):
+            if word := LOSSES.first_in(text) or _whole_title(text, _SALES):
                 return word
         return ""
 
@@ -122,6 +139,12 @@ class Losses:
     def _quantity_labels(self) -> list[str]:
         roles = self._table.layout.columns
         return [label for label, role in roles.items() if role.partition("@")[0] == "quantity"]
+
+
+def _whole_title(text: str, words: Words) -> str:
+    """Return the word of a title like `Breakages, week 12`, but not `Report breakages at once`."""
+    word = words.first_in(text)
+    return word if word and _AROUND_LOSS.issuperset(words.others_in(text)) else ""
 
 
 def _is_positive(row: Row) -> bool:

@@ -219,7 +219,9 @@ def _has_outstanding_lines(column: ColumnSummary) -> bool:
 
 
 def _says_outstanding(remark: str) -> bool:
-    """Return whether a remark is like "4 to follow", and unlike "invoice to follow"."""
+    """Return whether a remark is like "4 to follow" or "sent back", unlike "invoice to follow"."""
+    if mentions(remark, "mark_sent_away"):
+        return True
     return words_for("topic_shortfall").matches(remark) or says_not_arrived(remark)
 
 
