@@ -6,7 +6,8 @@ import argparse
 from typing import TYPE_CHECKING
 
 from distinv._util.paths import expand_home
-from distinv.cli.files.commands import add_reading, run_import
+from distinv.cli.files.commands import run_import
+from distinv.cli.files.file_options import add_reading
 from distinv.cli.inventory.common import (
     add_command,
     add_limit,
