@@ -119,24 +119,38 @@ class Rules:
         self, new: Document, booked: Sequence[BookedDocument]
     ) -> Decision | list[BookedDocument]:
         """Return the decision if it is clear, or else the documents to ask about."""
+        if incomplete := self._completed_document(new, booked):
+            *_, last_import = incomplete.imports
+            if last_import == self.part_of:
+                return Decision("extend", [incomplete])
+            return [incomplete]  # A later file may have completed the document already.
+        resembling = [old for old in booked if self._resembles(new, old)]
+        near = [old for old in resembling if not self._predates_name(old)]
+        if not near:
+            return self._compare_with_unnamed(new, resembling)
+        same = [old for old in near if (old.number, old.day) == (new.number, new.day)]
+        if not same or not self._is_identified(new):
+            return near
+        return self._compare_with_same_key(new, same, has_others=same != near) or near
+
+    def _completed_document(
+        self, new: Document, booked: Sequence[BookedDocument]
+    ) -> BookedDocument | None:
+        """Return the document from which these lines were rejected, if the file has such lines."""
         for old in booked:
             # Rejected lines state the time that was typed for their file, which is no key.
             has_same_day = old.day in ("", new.day) or not new.day
             if self.part_of in old.imports and old.number == new.number and has_same_day:
-                *_, last_import = old.imports
-                if last_import == self.part_of:
-                    return Decision("extend", [old])
-                return [old]  # A later file may have completed the document already.
-        near = [old for old in booked if self._resembles(new, old)]
-        unnamed = [old for old in near if self._predates_name(old)]
-        near = [old for old in near if old not in unnamed]
-        if not near:
-            return self._compare_with_unnamed(new, unnamed)
-        if not self._is_identified(new):
-            return near
-        same = [old for old in near if (old.number, old.day) == (new.number, new.day)]
-        if not same:
-            return near
+                return old
+        return None
+
+    def _compare_with_same_key(
+        self, new: Document, same: Sequence[BookedDocument], *, has_others: bool
+    ) -> Decision | None:
+        """Skip an equal document, and book the rows that one has gained. Otherwise, return None.
+
+        `has_others` says that documents with another key resemble the new one too.
+        """
         for old in same:
             if old.had_version(new.version) or self.totals_of([old], new) == new.totals:
                 return Decision("skip", [old])
@@ -146,9 +160,10 @@ class Rules:
         if new.is_timed and contains(new.totals, totals):
             return Decision("replace", same)
         is_numbered_note = new.number and self.numbers == "notes"
-        if is_numbered_note and same == near and totals.items() <= new.totals.items():
+        has_only_added_rows = totals.items() <= new.totals.items()
+        if is_numbered_note and has_only_added_rows and not has_others:
             return Decision("replace", same)
-        return near
+        return None
 
     def _predates_name(self, old: BookedDocument) -> bool:
         """Return whether sales were booked without a source, although this file has one."""

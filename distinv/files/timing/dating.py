@@ -298,14 +298,11 @@ def _completed(table: Table, rows: Iterator[Row]) -> Iterator[Row]:
     order_span = _NOT_YET
     for row in rows:
         values = row.values
-        written = values.get("occurred_at")
-        if isinstance(written, str) and is_blank(written):
-            del values["occurred_at"]
-        elif isinstance(written, str) and spans.zone:
-            with suppress(ValueError, OverflowError):  # Parsing the row reports this.
-                values["occurred_at"] = parse_time(written, zone=spans.zone)
+        if isinstance(values.get("occurred_at"), str):
+            _read_written_time(row, spans.zone)
         span = spans.of_line(row.line)
-        if "occurred_at" in values or (span and span.name != UNDATED):
+        is_dated = "occurred_at" in values or (span and span.name != UNDATED)
+        if is_dated:
             has_times = True
             if has_orders:
                 dated_order = values.get("reference", dated_order)
@@ -324,6 +321,16 @@ def _completed(table: Table, rows: Iterator[Row]) -> Iterator[Row]:
     if has_times and table.names_zone:
         zone = str(spans.zone or local_zone_name())
         table.notes.append(Message("the file's times are read in the time zone {zone}", zone=zone))
+
+
+def _read_written_time(row: Row, zone: tzinfo | None) -> None:
+    """Drop a blank time, and read any other in the file's time zone, if it has one."""
+    written = row.values["occurred_at"]
+    if is_blank(written):
+        del row.values["occurred_at"]
+    elif zone:
+        with suppress(ValueError, OverflowError):  # Parsing the row reports this.
+            row.values["occurred_at"] = parse_time(written, zone=zone)
 
 
 def _default_time(table: Table) -> datetime | None:
