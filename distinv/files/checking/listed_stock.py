@@ -51,7 +51,7 @@ def _is_answered(kind: FileKind, table: Table) -> bool:
 
 
 class ListedStock:
-    """Call `load` first. A stock list also needs `before_preview` and `after_preview`."""
+    """Call `load` first. A stock list also needs the three methods for its later steps."""
 
     def __init__(self, backend: Backend, table: Table, kind: FileKind) -> None:
         self._backend = backend
@@ -103,6 +103,9 @@ class ListedStock:
         if self._shortfalls is None:
             exported = await self._exported_shortfalls(units, rows)
             ask_about_shortfalls(self._backend, preview.cleared_shortfalls | exported)
+
+    async def after_booking(self, rows: Rows) -> None:
+        await self._subtracted.record_as_seen(self._backend, rows())
 
     @property
     def _shortfalls(self) -> str | None:

@@ -9,12 +9,16 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from functools import partial
 
+from msgspec.structs import replace
+
 from distinv._util.messages import Message
+from distinv.api import calls
 from distinv.api.backend import Backend
 from distinv.api.history.latest import latest_entries
-from distinv.errors import InvalidRequest
+from distinv.errors import InvalidRequest, ReservationClosed
 from distinv.files.booking.booked_rows import rows_in
 from distinv.files.checking.preview import key_of
 from distinv.files.orders.backorders import WaitingOrder, waiting_orders
@@ -23,11 +27,13 @@ from distinv.files.reading.import_rows import ImportRow
 from distinv.files.suggesting.systems import systems
 from distinv.files.timing.spans import OPEN
 from distinv.files.words import heading_of
+from distinv.inventory.protocol.commands import Metadata, SetMemo
 from distinv.inventory.protocol.level_key import LevelKey
 from distinv.layout import Layout
 
 LIST_REFERENCE = "woocommerce-stock"
 """The reference of such a list's figures, by which a later import of orders finds them."""
+_MEMOS_PER_COMMAND = 100
 
 
 def is_woocommerce_list(layout: Layout) -> bool:
@@ -57,10 +63,53 @@ class SubtractedOrders:
 
     def units_missing_from(self, row: ImportRow) -> int:
         """Return the waiting units that had been ordered by the time of a figure."""
-        level = key_of(row)
+        return sum(order.units[key_of(row)] for order in self._missing_from(row))
+
+    def _missing_from(self, row: ImportRow) -> list[WaitingOrder]:
         listed_us = row.about.occurred_at_us or OPEN
-        orders = self._orders.get(level, ())
-        return sum(order.units[level] for order in orders if order.memo.ordered_us <= listed_us)
+        orders = self._orders.get(key_of(row), ())
+        return [order for order in orders if order.memo.ordered_us <= listed_us]
+
+    async def record_as_seen(self, backend: Backend, rows: Iterable[ImportRow]) -> None:
+        """Record that the booked figures include these orders, as if someone had counted them.
+
+        A later file may show that an order had left before the list. Its shipment must still
+        follow the list, or the added units would stay in the stock.
+        """
+        if not self._orders:
+            return
+        seen_us = await backend.run_blocking(partial(self._times_added, rows, backend.clock_us()))
+        memos = []
+        for order in await waiting_orders(backend):  # Their memos may have changed meanwhile.
+            if seen_us[order.id] > order.memo.seen_us and _may_change(backend, order):
+                memo = replace(order.memo, seen_us=seen_us[order.id])
+                memos.append(SetMemo(order.id, memo.encode(), Metadata(reference=order.reference)))
+        for start in range(0, len(memos), _MEMOS_PER_COMMAND):
+            part = memos[start : start + _MEMOS_PER_COMMAND]
+            try:
+                await backend.send(calls.together(part, None), None)
+            except ReservationClosed:
+                for operation in part:
+                    with suppress(ReservationClosed):
+                        await backend.send(calls.together([operation], None), None)
+
+    def _times_added(self, rows: Iterable[ImportRow], now_us: int) -> Counter[int]:
+        """Return the time of the latest figure that has got an order's units, by reservation."""
+        times_us: Counter[int] = Counter()
+        for row in rows:
+            if row.about.reference != LIST_REFERENCE:
+                continue  # The figure was counted as 0.
+            for order in self._missing_from(row):
+                times_us[order.id] = max(times_us[order.id], row.about.occurred_at_us or now_us)
+        return times_us
+
+
+def _may_change(backend: Backend, order: WaitingOrder) -> bool:
+    claims = backend.claims
+    if claims is None:
+        return True
+    locations = {location for _, location in order.units}
+    return claims.may("sell") and (not claims.locations or locations <= set(claims.locations))
 
 
 async def check_nothing_left_since(

@@ -64,6 +64,28 @@ def test_list_gets_the_waiting_units_that_woocommerce_has_subtracted(shop, load,
     assert cups(shop) == (on_shelf - 2, 5)
 
 
+@pytest.mark.parametrize("occurred_at", [hour(10), "now"])
+@pytest.mark.parametrize("shipped", [9, None])
+def test_added_units_leave_even_if_their_order_had_left_before_the_list(
+    shop, load, occurred_at, shipped
+):
+    book_orders(load, order(1, "processing", 3))
+    load(*products(7), occurred_at=occurred_at)
+    assert cups(shop) == (10, 3)
+    shop.at(14)
+    book_orders(load, order(1, "completed", 3, shipped=shipped))
+    assert cups(shop) == (7, 0)
+
+
+def test_list_that_is_not_booked_leaves_an_order_inside_the_earlier_count(shop, load):
+    book_orders(load, order(1, "processing", 3))
+    shop.set_on_hand("CUP", 7, force=True, occurred_at=hour(9.5))
+    load(*products(7), dry_run=True, **EXPORTED)
+    assert load(*products(7), "2,simple,MUG,Mug,1,-1", **EXPORTED).errors
+    book_orders(load, order(1, "completed", 3, shipped=9))
+    assert cups(shop) == (7, 0)
+
+
 def test_only_what_is_still_negative_becomes_a_shortfall(shop, load):
     book_orders(load, *WAITING)
     (question,) = load(*products(-5), **EXPORTED).questions
