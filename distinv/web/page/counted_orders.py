@@ -59,8 +59,13 @@ async def unanswered(visit: Visit, count: Count) -> list[CountedOrder]:
     for order in orders:
         times_us = {level: counts[level].time_us for level in order.units if level in counts}
         later = {level: time for level, time in times_us.items() if time > order.memo.seen_us}
-        if not counted.isdisjoint(later):
-            found.append(CountedOrder(order, min(later.values()), max(later.values())))
+        own_us = [time for level, time in later.items() if level in counted]
+        if not own_us:
+            continue
+        # Another of its items may have been counted days ago. That count needs its own answer.
+        first_us = min(later.values())
+        last_us = first_us if first_us < min(own_us) else max(own_us)
+        found.append(CountedOrder(order, first_us, last_us))
     return found
 
 

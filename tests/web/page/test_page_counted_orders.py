@@ -117,6 +117,20 @@ async def test_only_newly_counted_orders_are_asked_about_again(client, tab, stoc
     assert await mugs(client) == (7, 6)
 
 
+async def test_earlier_count_of_another_item_gets_its_own_answer(client, tab, load):
+    """The order leaves after the cups were counted, and before the mugs are."""
+    await load("17,MUG,3,processing", "17,CUP,2,processing")
+    await client.set_on_hand("CUP", 10, force=True)
+    stocktake = await client.open_count()
+    await client.record_count(stocktake, {"MUG": 7})
+    await review(tab, stocktake)
+    assert QUESTION in await tab.press(ANSWER)
+    await tab.press(ANSWER, **{ticks(tab)["17"]: "yes"})
+    await tab.press(BOOK)
+    assert await mugs(client) == (7, 0)
+    assert (await client.level("CUP")).on_hand == 8
+
+
 async def test_order_that_was_imported_after_the_count_is_not_asked_about(client, tab, load):
     stocktake = await client.open_count()
     await client.record_count(stocktake, {"MUG": 10})
