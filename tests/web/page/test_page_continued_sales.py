@@ -6,6 +6,7 @@ from contextlib import suppress
 from datetime import timedelta
 from itertools import count
 from random import Random
+from types import SimpleNamespace
 
 import pytest
 from support.checked_store import intercept
@@ -16,6 +17,7 @@ from distinv.api import paging
 from distinv.api.backend import backend_of
 from distinv.errors import Refused, Unavailable
 from distinv.web.page.recent_sales import SalesReader
+from distinv.web.page.reordering import ReorderingView
 from distinv.wire.versions import NEWEST_PROTOCOL
 
 pytestmark = [pytest.mark.anyio, pytest.mark.slow]
@@ -135,3 +137,16 @@ async def test_reading_starts_again_if_the_seqs_are_reused(shop):
         restored.ship({"A": 2})
         restored.ship({"A": 4})
         assert await visit(reader, restored) == 6
+
+
+async def test_reordering_stays_open_if_the_day_of_the_last_sale_is_archived(shop):
+    archived = shop.receive({"B": 1})
+    shop.wait(1)
+    shop.receive({"B": 1})
+    list(shop.archive(archived.seq))
+    now = shop.wait(22 * DAY_S)
+    shop.ship({"A": 2}, happened=True, occurred_at=now - timedelta(days=35))
+    latest = await SalesReader().read(backend_of(shop), shop.now.now_us)
+    assert latest.idle_days("") == 35
+    visit = SimpleNamespace(location="", client=shop, stock=SimpleNamespace(copy=None))
+    assert await ReorderingView()._until_last_sale(visit, latest) is latest
