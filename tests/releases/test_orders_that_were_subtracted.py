@@ -126,8 +126,8 @@ def test_order_that_left_before_the_count_needs_no_question(upgraded):
 
 def test_order_that_was_sold_as_completed_stays_sold(upgraded):
     with upgraded((9, "orders", f"{WOO}\n{woo('completed')}"), (10, "count", 17)) as shop:
-        for status in "completed", "processing":
-            shop.load(WOO, woo(status))
+        for status, answers in ("completed", []), ("processing", ["is older"]):
+            shop.load(WOO, woo(status), answers=answers)
             assert shop.stock() == (17, 0)
 
 

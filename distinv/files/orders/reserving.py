@@ -1,7 +1,8 @@
 """Plan the part of an order that concerns its backorder: what waits, ships or is released.
 
 Release 1.1 subtracted an order before its goods left. If a file shows that such an *early sale*
-still waits, it is *converted*: one command takes the sale back, and reserves its units.
+still waits, it is *converted*: one command takes the sale back, and reserves its units. A shipment
+that was voided is converted in the same way.
 """
 
 from __future__ import annotations
@@ -21,6 +22,7 @@ from distinv.files.orders.order import LEFT, WAITING, FileOrder, OrderPlan, Rese
 from distinv.files.orders.quantities import units_of
 from distinv.files.orders.restocking import Restocking
 from distinv.files.orders.shipping import Shipping
+from distinv.files.orders.voided_shipments import VoidedShipments
 from distinv.files.questions import answer
 from distinv.files.reading.import_rows import ImportRow
 from distinv.files.reading.table import Table
@@ -55,6 +57,7 @@ class Reserver:
         self._ledger = ledger
         self._shipping = shipping
         self._restocking = restocking
+        self.voided = VoidedShipments(table, ledger, shipping)
         self._is_partitioned = is_partitioned
         self._skips_unshipped = table.options.unshipped_orders == "skip"
 
@@ -127,6 +130,26 @@ class Reserver:
             plan.question = _NO_BACKORDERS
         reason = _UNSHIPPED if self._skips_unshipped else _WITHDRAWN
         plan.ignored |= dict.fromkeys([row.line for row in rows], reason)
+
+    def reserve_again(self, plan: OrderPlan, comparison: OrderComparison) -> None:
+        """Take back a shipment that has been voided, and reserve its goods."""
+        order = comparison.order
+        booked = comparison.booked
+        if not booked.sales or plan.conversions or not self._may_reserve(order):
+            return
+        units = _taken(booked, self.voided.units(plan, comparison))
+        if not units:
+            return
+        goods = booked.take_all(units, "unshipped")
+        plan.back += goods
+        waiting = plan.reserving.units.copy() if plan.reserving else Counter[LevelKey]()
+        for back in goods:
+            waiting[back.sku, back.location] += back.quantity
+        reserved = self._ledger.waiting.get(order.reference)
+        memo = self._shipping.memo_after_voiding(order, booked.sold_by[-1].time_us)
+        if reserved is None:  # An undo of the import that has sold the order must still remove it.
+            memo = replace(memo, import_id=booked.sold_by[0].import_id)
+        plan.reserving = Reserving(order.reference, reserved, waiting, memo)
 
     # --- early sales ----------------------------------------------------------------------------
 

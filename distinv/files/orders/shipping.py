@@ -23,7 +23,9 @@ from distinv.files.orders.order import LEFT, WAITING, FileOrder, undated
 from distinv.files.orders.quantities import by_sku, units_of
 from distinv.files.orders.stages import (
     Sign,
+    is_partly_shipped,
     is_subtracted_in_shop,
+    own_statuses,
     paid_question,
     sign_of,
     sign_of_line,
@@ -103,6 +105,17 @@ class Shipping:
         ]
         return max(times_us, default=0)
 
+    @cached_property
+    def last_ordered_us(self) -> int:
+        """The date of the file's latest order, or 0. Unlike a shipping date, it is never a plan."""
+        return self._ordered.latest_us if self._ordered else 0
+
+    @cached_property
+    def lacks_later_orders(self) -> bool:
+        """Whether an order of the source waits that was placed after all dates in the file."""
+        memos = [order.memo for order in self._ledger.waiting.values()]
+        return any(memo.source == self.source and memo.ordered_us > self.seen_us for memo in memos)
+
     def lasting_answers(self) -> list[Answer]:
         """Return the answers that would tell when the goods of this and later files have left."""
         if self._shipped is not None:
@@ -151,6 +164,17 @@ class Shipping:
             return replace(row, stage=WAITING)
         row = replace(row, stage=LEFT)
         return self._placed(order, row, reserved) if order.is_placed else row
+
+    def denies_shipment(self, row: ImportRow, *, by_line: bool) -> bool:
+        """Return whether the file says that none of a waiting row's units have left.
+
+        `paid` and `on hold` do not, because they can follow a shipment. With `by_line`, neither
+        does the status of the whole order.
+        """
+        verdict = self._statuses.judge(row)
+        if is_partly_shipped(verdict) or (by_line and not own_statuses(verdict)):
+            return False
+        return self._shipped is not None or self._sign_of(verdict) is Sign.UNSHIPPED
 
     def depends_on_answer(self, verdict: Verdict) -> bool:
         """Return whether only the meaning of an unknown status can show that a line waits."""
@@ -286,6 +310,13 @@ class Shipping:
         return self._order_date(order) is not None
 
     # --- the reservation ------------------------------------------------------------------------
+
+    def memo_after_voiding(self, order: FileOrder, booked_us: int) -> WaitingMemo:
+        """Return the memo of an order whose shipment, booked at that time, has been voided."""
+        memo = self.memo_of(order, self._ledger.waiting.get(order.reference))
+        if self._shipped is None:
+            return memo  # A file with the next shipment need not have any later date.
+        return replace(memo, seen_us=max(memo.seen_us, booked_us))
 
     def memo_of(self, order: FileOrder, reserved: WaitingOrder | None) -> WaitingMemo:
         """Return the memo of an order that this file shows as waiting."""

@@ -54,10 +54,23 @@ def sign_of_line(verdict: Verdict, *, has_removal_rule: bool) -> Sign:
     A system with a rule for removed lines leaves other lines "pending" in a shipped order.
     """
     signs = {sign_of(status) for status in verdict.statuses}
-    own = {sign_of(each) for each in verdict.statuses if scope_of(each.column) == "line"}
+    own = {sign_of(status) for status in own_statuses(verdict)}
     if Sign.UNSHIPPED in own and Sign.SHIPPED not in own and not has_removal_rule:
         return Sign.UNSHIPPED
     return next((sign for sign in Sign if sign in signs), Sign.NONE)
+
+
+def own_statuses(verdict: Verdict) -> list[Status]:
+    """Return the statuses that describe a line, and not its whole order."""
+    return [status for status in verdict.statuses if scope_of(status.column) == "line"]
+
+
+def is_partly_shipped(verdict: Verdict) -> bool:
+    """Return whether some of a line's units may have left, although the whole line waits."""
+    return any(
+        sign_of(status) is Sign.UNSHIPPED and words_for("mark_partial").occurs_in(status.key)
+        for status in own_statuses(verdict) or verdict.statuses
+    )
 
 
 def is_subtracted_in_shop(statuses: Collection[Status]) -> bool:
