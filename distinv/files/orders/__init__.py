@@ -54,6 +54,7 @@ The code uses these words:
 
 On a first reading, skip the modules for special cases: `archive` and `move` (old history is gone),
 `restocking` and `timed_lines` (physical counts), `came_back` (lost parcels, and entries by hand),
-`voided_shipments`, and `repetitions`, `removed_lines`, `readings` and `unlisted` (unusual exports).
+`voided_shipments` and `refunds` (goods that stay on the shelf after all), and `repetitions`,
+`removed_lines`, `readings` and `unlisted` (unusual exports).
 Leave `reversals`, which follows a sale through reversals of its reversals, until last.
 """

@@ -7,7 +7,7 @@ rows keep their own times.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from datetime import datetime
 from functools import cached_property
 
@@ -175,6 +175,26 @@ class Shipping:
         if is_partly_shipped(verdict) or (by_line and not own_statuses(verdict)):
             return False
         return self._shipped is not None or self._sign_of(verdict) is Sign.UNSHIPPED
+
+    def says_whether_shipped(self, row: ImportRow) -> bool:
+        """Return whether a line has a status about its shipping, or a cell for its date."""
+        sign = self._sign_of(self._statuses.judge(row))
+        return self._shipped is not None or sign in (Sign.SHIPPED, Sign.UNSHIPPED)
+
+    def is_unshipped(self, row: ImportRow, order_rows: Sequence[ImportRow]) -> bool:
+        """Return whether none of a line's units have left, before its order has been built."""
+        if not self.denies_shipment(row, by_line=False):
+            return False
+        sign = self._sign_of(self._statuses.judge(row))
+        if sign is Sign.SHIPPED or self._statuses.removed.needs_no_shipping(row.line):
+            return False
+        if sign is Sign.UNSHIPPED:
+            return True
+        assert self._shipped is not None
+        order = FileOrder(row.about.reference, {"sold": list(order_rows)})
+        bare_rows = self._first_pass.bare_lines.get(order.reference, ())
+        order.dating_lines = [each.line for each in bare_rows]
+        return row.line not in self._shipped.unreadable and not self._shipping_date(order, row)
 
     def depends_on_answer(self, verdict: Verdict) -> bool:
         """Return whether only the meaning of an unknown status can show that a line waits."""
