@@ -10,7 +10,7 @@ from released import LATER_RELEASES, extract
 from support.dated_shop import hour
 from support.files.waiting_shop import SHOPIFY, WOO, WaitingShop, shopify, woo
 
-from distinv import InventoryStore
+from distinv import InventoryStore, Layout
 
 pytestmark = pytest.mark.slow
 
@@ -113,6 +113,37 @@ def test_order_that_was_completed_at_an_unknown_time_is_asked_about_once(upgrade
 def test_order_that_is_cancelled_before_its_conversion_asks_too(upgraded, counted, truth):
     with upgraded(WAITING, (10, "count", counted)) as shop:
         shop.load(WOO, woo("cancelled"), answers=[truth])
+        assert shop.stock() == (20, 0)
+
+
+@pytest.mark.parametrize(("counted", "truth"), [(17, LEFT_OUT), (20, INCLUDED)])
+@pytest.mark.parametrize(
+    ("lines", "stock"),
+    [
+        (shopify("unfulfilled", "3,MUG,true,pending"), (20, 3)),
+        (shopify("fulfilled", "3,MUG,true,fulfilled", shipped=14), (17, 0)),
+        (shopify("unfulfilled", "3,MUG,true,pending", cancelled=14), (20, 0)),
+    ],
+    ids=["waits", "left", "cancelled"],
+)
+def test_saved_restock_is_not_taken_for_the_rule_of_a_count(upgraded, counted, truth, lines, stock):
+    first = "\n".join([SHOPIFY, *shopify("unfulfilled", "3,MUG,true,pending")])
+    with upgraded((9, "orders", first)) as shop:
+        path = shop.write(first)
+        preview = shop.import_file(
+            path, kind="orders", dry_run=True, counted_cancellations="restock"
+        )
+        shop.at(13).count(MUG=counted)
+        layout = shop.at(15).load(SHOPIFY, *lines, layout=preview.layout, answers=[truth]).layout
+        assert shop.stock() == stock
+        shop.at(16).load(SHOPIFY, *lines, layout=Layout.from_toml(layout.to_toml()))
+        assert shop.stock() == stock
+
+
+def test_saved_restock_is_asked_about_if_the_file_has_only_cancellations(upgraded):
+    with upgraded(WAITING) as shop:
+        shop.at(13).count(MUG=20)
+        shop.at(14).load(WOO, woo("cancelled"), counted_cancellations="restock", answers=[INCLUDED])
         assert shop.stock() == (20, 0)
 
 

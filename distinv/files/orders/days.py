@@ -53,9 +53,12 @@ def statuses_in(day: str) -> str:
 
 def says_shipped(day: str) -> bool:
     """Return whether the statuses in a `day` show that the whole order had been shipped."""
-    words = statuses_in(day)
-    is_waiting = words_for("status_unshipped").occurs_in(words)
-    return not is_waiting and words_for("status_picked").occurs_in(words)
+    return not says_unshipped(day) and words_for("status_picked").occurs_in(statuses_in(day))
+
+
+def says_unshipped(day: str) -> bool:
+    """Return whether the statuses in a `day` show that goods of the order were still waiting."""
+    return words_for("status_unshipped").occurs_in(statuses_in(day))
 
 
 @lru_cache(256)

@@ -164,10 +164,10 @@ class Reserver:
 
         `timing` then asks when such a list was true, which makes it a count.
         """
-        if self._table.options.counted_cancellations == "restock":
-            return []
         sales = []
         for order in filter(self.may_convert, orders):
+            if self._restocking.restocks(order):
+                continue
             sold_us = self._ledger.last_booked_us(order.reference)
             sales += [(row, Span(sold_us, sold_us)) for row in order.of("sold")]
         return sales
