@@ -37,11 +37,13 @@ from distinv.files.suggesting.columns import system_of
 from distinv.files.timing.departures import dates_are_departures, order_dates, shipping_dates
 from distinv.files.timing.moved import span_of
 from distinv.files.timing.spans import OPEN, ORDER_OF, USUAL_WAIT_US, Span
-from distinv.files.words import scope_of
+from distinv.files.words import scope_of, words_for
 from distinv.model import Answer
 
 _UNKNOWN = Span(OPEN, OPEN)
 """The span of goods that are booked as of now."""
+_ETSY_HEADINGS_MIN = 3
+"""This many of its headings identify Etsy's export, which needs no format of its own."""
 
 
 class Shipping:
@@ -57,7 +59,8 @@ class Shipping:
         self._signs: dict[Verdict, Sign] = {}
         system = system_of(table.headings)
         self._is_system = system is not None
-        self.source = f"{table.options.order_prefix}{system.name if system else ''}"
+        self._system_name = system.name if system else _marketplace_of(table.headings)
+        self.source = f"{table.options.order_prefix}{self._system_name}"
         """The shop that the file is from. Its headings would not do, because they can change."""
         self._applies = not first_pass.is_unnumbered
         """Only an order with a number can be found again in a later file."""
@@ -300,7 +303,7 @@ class Shipping:
     @property
     def may_be_woocommerce(self) -> bool:
         """Whether the file is from a web shop of no known format, as WooCommerce's plugins are."""
-        return (self.places_sales or self.may_show_waiting) and not self._is_system
+        return (self.places_sales or self.may_show_waiting) and not self._system_name
 
     def _order_date(self, order: FileOrder) -> Span | None:
         if self._ordered is None:
@@ -360,3 +363,9 @@ class Shipping:
         if known.seen_us > memo.seen_us:  # This file is the older one.
             return replace(known, listed_us=memo.listed_us, file=memo.file)
         return replace(memo, import_id=known.import_id, unlisted=known.unlisted)
+
+
+def _marketplace_of(headings: Sequence[object]) -> str:
+    """Return the marketplace that an export is from, if its headings reveal it, or ""."""
+    found = list(filter(words_for("fixed_etsy").matches, headings))
+    return "Etsy" if len(found) >= _ETSY_HEADINGS_MIN else ""

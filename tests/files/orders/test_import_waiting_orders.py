@@ -516,6 +516,21 @@ def test_only_the_same_system_and_source_speak_for_an_order(shop):
     assert shop.stock() == (17, 0)
 
 
+@pytest.mark.parametrize(
+    "etsy", [ETSY, "Sale Date,Quantity,Date Posted,Order ID,SKU,Listing ID,Transaction ID"]
+)
+def test_woocommerce_and_etsy_do_not_ask_about_each_other(shop, etsy):
+    ids = ",123456,4000000001" * (etsy != ETSY)
+    shop.load(WOO, woo("processing"))
+    shop.load(etsy, f"{hour(8):%Y-%m-%d},2,,301,MUG{ids}")
+    shop.at(10).count(MUG=20)
+    shop.at(11).load(WOO, woo("processing"))
+    shop.at(12).load(etsy, f"{hour(8):%Y-%m-%d},2,,301,MUG{ids}")
+    assert shop.stock() == (20, 5)
+    (question,) = shop.questions(etsy, f"{hour(8):%Y-%m-%d},1,,302,CUP{ids}")
+    assert question.subject == "301"
+
+
 # --- only shipped orders ----------------------------------------------------------------------
 
 
