@@ -8,7 +8,7 @@ import sys
 import pytest
 from released import LATER_RELEASES, extract
 from support.dated_shop import hour
-from support.files.waiting_shop import SHOPIFY, WOO, WaitingShop, shopify, woo
+from support.files.waiting_shop import SHOPIFY, WOO, WaitingShop, shopify, stamp, woo
 
 from distinv import InventoryStore, Layout
 
@@ -170,6 +170,21 @@ def test_only_the_waiting_line_of_an_order_is_converted(upgraded):
         assert (shop.stock(), shop.stock("CUP")) == ((17, 0), (20, 2))
         shop.load(SHOPIFY, *shopify("fulfilled", "3,MUG,true,fulfilled", "2,CUP,true,fulfilled"))
         assert (shop.stock(), shop.stock("CUP")) == ((17, 0), (18, 0))
+
+
+@pytest.mark.parametrize("cups", [0, 2])
+def test_deleted_item_stays_sold_and_the_rest_of_its_order_waits(upgraded, cups):
+    def lines(status):
+        of_cups = [f"1,{status},{stamp(8)},CUP,{cups}"] if cups else []
+        return [WOO, f"1,{status},{stamp(8)},MUG,20", *of_cups]
+
+    with upgraded((9, "orders", "\n".join(lines("processing")))) as shop:
+        shop.delete_item("MUG")
+        for at in 13, 14:
+            shop.at(at).load(*lines("processing"))
+            assert shop.stock("CUP") == (20, cups)
+        shop.at(15).load(*lines("completed"))
+        assert shop.stock("CUP") == (20 - cups, 0)
 
 
 def test_parcel_that_was_put_back_is_not_asked_about(upgraded):

@@ -8,7 +8,7 @@ that was voided is converted in the same way.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from msgspec.structs import replace
 
@@ -50,6 +50,7 @@ class Reserver:
         ledger: BookedOrders,
         shipping: Shipping,
         restocking: Restocking,
+        is_misnamed: Callable[[ImportRow], bool],
         *,
         is_partitioned: bool,
     ) -> None:
@@ -57,6 +58,7 @@ class Reserver:
         self._ledger = ledger
         self._shipping = shipping
         self._restocking = restocking
+        self._is_misnamed = is_misnamed
         self.voided = VoidedShipments(table, ledger, shipping)
         self._is_partitioned = is_partitioned
         self._skips_unshipped = table.options.unshipped_orders == "skip"
@@ -137,7 +139,7 @@ class Reserver:
         booked = comparison.booked
         if not booked.sales or plan.conversions or not self._may_reserve(order):
             return
-        units = _taken(booked, self.voided.units(plan, comparison))
+        units = _taken(booked, self.voided.units(plan, comparison, self._convertible(order)))
         if not units:
             return
         goods = booked.take_all(units, "unshipped")
@@ -159,6 +161,10 @@ class Reserver:
             return False
         return any(row.stage == WAITING or row.is_placed for row in order.of("sold"))
 
+    def _convertible(self, order: FileOrder) -> list[ImportRow]:
+        """The sale of an item that has been deleted since cannot be taken back, and so stays."""
+        return [row for row in order.of("sold") if not self._is_misnamed(row)]
+
     def early_sales(self, orders: Iterable[FileOrder]) -> list[tuple[ImportRow, Span]]:
         """Return the times of the early sales, which a later stock list may have left out or not.
 
@@ -169,7 +175,7 @@ class Reserver:
             if self._restocking.restocks(order):
                 continue
             sold_us = self._ledger.last_booked_us(order.reference)
-            sales += [(row, Span(sold_us, sold_us)) for row in order.of("sold")]
+            sales += [(row, Span(sold_us, sold_us)) for row in self._convertible(order)]
         return sales
 
     def convert(self, plan: OrderPlan, comparison: OrderComparison) -> None:
@@ -179,7 +185,7 @@ class Reserver:
         if not self.may_convert(order) or booked.back or order.of("return"):
             return
         earlier = plan.reserving.units if plan.reserving else Counter[LevelKey]()
-        rows = order.of("sold")
+        rows = self._convertible(order)
         waiting = units_of([row for row in rows if row.stage == WAITING]) - earlier
         selling = {row.line for row in plan.sale}
         counted = [row for row in rows if row.line not in selling and self._is_counted(order, row)]

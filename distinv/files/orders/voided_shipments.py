@@ -7,6 +7,7 @@ dates of its orders usually tell which. Otherwise the import asks, once for the 
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Iterable
 
 from distinv._util.messages import Message
 from distinv.files.orders.changes import OrderComparison
@@ -15,6 +16,7 @@ from distinv.files.orders.order import WAITING, FileOrder, OrderPlan
 from distinv.files.orders.quantities import units_of
 from distinv.files.orders.shipping import Shipping
 from distinv.files.questions import answer
+from distinv.files.reading.import_rows import ImportRow
 from distinv.files.reading.table import Table
 from distinv.inventory.protocol.level_key import LevelKey
 from distinv.model import Question
@@ -32,11 +34,13 @@ class VoidedShipments:
         self._shipping = shipping
         self._answer = (table.options.came_back or {}).get(_SUBJECT)
 
-    def units(self, plan: OrderPlan, comparison: OrderComparison) -> Counter[LevelKey]:
-        """Return the shipped units that wait again, or else give the plan a question."""
+    def units(
+        self, plan: OrderPlan, comparison: OrderComparison, sold_rows: Iterable[ImportRow]
+    ) -> Counter[LevelKey]:
+        """Return the rows' shipped units that wait again, or else give the plan a question."""
         order = comparison.order
         booked = comparison.booked
-        rows = [row for row in order.of("sold") if row.stage == WAITING]
+        rows = [row for row in sold_rows if row.stage == WAITING]
         if not rows or booked.back or order.of("return"):
             return Counter()
         # An order that gains a line is unshipped again, although its earlier parcel has left.
