@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from datetime import datetime
 from functools import partial
 from typing import NamedTuple
 
@@ -29,7 +30,7 @@ from distinv.files.questions import answer, asking
 from distinv.files.reading.table import Table
 from distinv.files.timing.moved import listed
 from distinv.files.timing.spans import OPEN
-from distinv.files.web_shops.woocommerce_lists import LIST_REFERENCE
+from distinv.files.web_shops.woocommerce_lists import LIST_REFERENCE, record_as_listed
 from distinv.inventory.protocol.commands import Adjust, LineRow, Metadata, Operation
 from distinv.inventory.protocol.level_key import LevelKey
 from distinv.inventory.protocol.reasons import CORRECTION
@@ -46,6 +47,7 @@ class _Figure(NamedTuple):
 
     seq: int
     time_us: int
+    loaded_at: datetime
 
 
 class _OrderLine(NamedTuple):
@@ -62,6 +64,8 @@ class OrdersBeforeList:
         self._table = table
         self._figures: dict[LevelKey, _Figure] = {}
         self._lacking: Counter[_OrderLine] = Counter()
+        self._listed_us: dict[str, int] = {}
+        """The time of the list that has, or gets, the units of each order."""
 
     async def ask(self, plans: Plans, answered: Mapping[LevelKey, LatestCount]) -> None:
         """Raise AnswerNeeded if orders precede a list. `answered` dates the undated lists."""
@@ -92,7 +96,7 @@ class OrdersBeforeList:
         undone = await undone_among(backend, set(map(_import_of, entries)))
         for entry in entries:  # The newest comes first.
             if _import_of(entry) not in undone:
-                figure = _Figure(entry.seq, time_us_of(entry.occurred_at or entry.at))
+                figure = _Figure(entry.seq, time_us_of(entry.occurred_at or entry.at), entry.at)
                 level = entry.sku, entry.location
                 known = self._figures.get(level)
                 if known is None or known.time_us < figure.time_us:
@@ -109,6 +113,7 @@ class OrdersBeforeList:
                 self._figures[level] = figure._replace(time_us=count.time_us)
 
     def _lacking_units(self, plans: Plans) -> Counter[_OrderLine]:
+        reservations = self._job.ledger.reservations
         lacking: Counter[_OrderLine] = Counter()
         for order, plan in plans():
             if self._job.ledger.has(order.reference):
@@ -116,7 +121,13 @@ class OrdersBeforeList:
             ordered_us = self._job.shipping.ordered_us(order)
             for level, units, left_us in _departures(plan):
                 figure = self._figures.get(level)
-                if figure and ordered_us <= figure.time_us <= left_us:
+                if not figure or not ordered_us <= figure.time_us <= left_us:
+                    continue
+                known_us = self._listed_us.get(order.reference, 0)
+                self._listed_us[order.reference] = max(known_us, figure.time_us)
+                if not reservations.was_added_to_list(
+                    order.reference, figure.loaded_at, figure.seq
+                ):
                     lacking[_OrderLine(order.reference, level)] += units
         return lacking
 
@@ -158,6 +169,10 @@ class OrdersBeforeList:
                 operations.append(Adjust((LineRow(sku, self._lacking[line]),), location, about))
             key = order_key(LIST_REFERENCE, [import_id, *lines])
             await self._backend.send(calls.together(operations, key), None)
+
+    async def record_as_seen(self) -> None:
+        """Call this once the orders are reserved."""
+        await record_as_listed(self._backend, self._listed_us)
 
 
 def _departures(plan: OrderPlan) -> Iterator[tuple[LevelKey, int, int]]:

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable
+from datetime import datetime
 from functools import partial
+from typing import NamedTuple
 
 from distinv.api import paging
 from distinv.api.backend import Backend
@@ -18,6 +20,11 @@ LOOKUPS_PER_PAGE = 50
 OPEN_STATES: tuple[ReservationState, ...] = ("waiting", "held", "committed")
 
 
+class _Released(NamedTuple):
+    reservation: Reservation
+    memo: WaitingMemo
+
+
 class OrderReservations:
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
@@ -27,8 +34,8 @@ class OrderReservations:
         """The open reservations of each order. If there is an archive, also the ended ones."""
         self.waiting: dict[str, WaitingOrder] = {}
         """The open backorders of imports, even those of orders that the file lacks."""
-        self._released: dict[str, dict[int, WaitingMemo]] = {}
-        """The memos of each order's released backorders, by id."""
+        self._released: dict[str, dict[int, _Released]] = {}
+        """Each order's released backorders, by id."""
         self.open_lines = 0
         """The size of all open reservations, as `Limits.reservations_max` counts it."""
 
@@ -87,7 +94,7 @@ class OrderReservations:
         if self._keeps_ended or reservation.state in OPEN_STATES:
             self.by_order.setdefault(reference, {})[reservation.id] = reservation
         if reservation.state == "released" and (memo := WaitingMemo.decode(row.memo)):
-            self._released.setdefault(reference, {})[reservation.id] = memo
+            self._released.setdefault(reference, {})[reservation.id] = _Released(reservation, memo)
 
     def others(self, reference: str) -> list[Reservation]:
         """Return an order's reservations, except for an import's open backorder."""
@@ -99,7 +106,15 @@ class OrderReservations:
         released = self._released.get(reference)
         if not released or reference in self.waiting:
             return False
-        return not released[max(released)].is_released
+        return not released[max(released)].memo.is_released
+
+    def was_added_to_list(self, reference: str, loaded_at: datetime, seq: int) -> bool:
+        """Return whether an order that an undo has released waited when a list was loaded."""
+        for reservation, memo in self._released.get(reference, {}).values():
+            has_waited = reservation.created_at < loaded_at and reservation.version > seq
+            if has_waited and memo.is_subtracted_in_shop:
+                return True
+        return False
 
     def state_of(self, reference: str) -> list[object]:
         """Return values that change whenever an order's backorder does, unless it is shipped."""

@@ -71,37 +71,45 @@ class SubtractedOrders:
         return [order for order in orders if order.memo.ordered_us <= listed_us]
 
     async def record_as_seen(self, backend: Backend, rows: Iterable[ImportRow]) -> None:
-        """Record that the booked figures include these orders, as if someone had counted them.
+        """Record that the booked figures include these orders."""
+        if self._orders:
+            times = partial(self._times_added, rows, backend.clock_us())
+            await record_as_listed(backend, await backend.run_blocking(times))
 
-        A later file may show that an order had left before the list. Its shipment must still
-        follow the list, or the added units would stay in the stock.
-        """
-        if not self._orders:
-            return
-        seen_us = await backend.run_blocking(partial(self._times_added, rows, backend.clock_us()))
-        memos = []
-        for order in await waiting_orders(backend):  # Their memos may have changed meanwhile.
-            if seen_us[order.id] > order.memo.seen_us and _may_change(backend, order):
-                memo = replace(order.memo, seen_us=seen_us[order.id])
-                memos.append(SetMemo(order.id, memo.encode(), Metadata(reference=order.reference)))
-        for start in range(0, len(memos), _MEMOS_PER_COMMAND):
-            part = memos[start : start + _MEMOS_PER_COMMAND]
-            try:
-                await backend.send(calls.together(part, None), None)
-            except ReservationClosed:
-                for operation in part:
-                    with suppress(ReservationClosed):
-                        await backend.send(calls.together([operation], None), None)
-
-    def _times_added(self, rows: Iterable[ImportRow], now_us: int) -> Counter[int]:
-        """Return the time of the latest figure that has got an order's units, by reservation."""
-        times_us: Counter[int] = Counter()
+    def _times_added(self, rows: Iterable[ImportRow], now_us: int) -> dict[str, int]:
+        """Return the time of the latest figure that has got an order's units, by reference."""
+        times_us: dict[str, int] = {}
         for row in rows:
             if row.about.reference != LIST_REFERENCE:
                 continue  # The figure was counted as 0.
+            listed_us = row.about.occurred_at_us or now_us
             for order in self._missing_from(row):
-                times_us[order.id] = max(times_us[order.id], row.about.occurred_at_us or now_us)
+                times_us[order.reference] = max(times_us.get(order.reference, 0), listed_us)
         return times_us
+
+
+async def record_as_listed(backend: Backend, times_us: Mapping[str, int]) -> None:
+    """Record that a list has got the units of these waiting orders, as if they were counted.
+
+    A later file may show that an order had left before the list. Its shipment must still follow
+    the list, or the added units would stay in the stock.
+    """
+    if not times_us:
+        return
+    memos = []
+    for order in await waiting_orders(backend):
+        listed_us = times_us.get(order.reference, 0)
+        if listed_us > order.memo.seen_us and _may_change(backend, order):
+            memo = replace(order.memo, seen_us=listed_us)
+            memos.append(SetMemo(order.id, memo.encode(), Metadata(reference=order.reference)))
+    for start in range(0, len(memos), _MEMOS_PER_COMMAND):
+        part = memos[start : start + _MEMOS_PER_COMMAND]
+        try:
+            await backend.send(calls.together(part, None), None)
+        except ReservationClosed:
+            for operation in part:
+                with suppress(ReservationClosed):
+                    await backend.send(calls.together([operation], None), None)
 
 
 def _may_change(backend: Backend, order: WaitingOrder) -> bool:

@@ -77,6 +77,38 @@ def test_added_units_leave_even_if_their_order_had_left_before_the_list(
     assert cups(shop) == (7, 0)
 
 
+@pytest.mark.parametrize("shipped", [9, None])
+def test_units_added_after_the_list_leave_even_if_their_order_had_left_before_it(
+    shop, load, shipped
+):
+    load(*products(7), **EXPORTED)
+    book_orders(load, order(1, "processing", 3), ordered_units="add")
+    assert cups(shop) == (10, 3)
+    shop.at(14)
+    book_orders(load, order(1, "completed", 3, shipped=shipped))
+    assert cups(shop) == (7, 0)
+
+
+@pytest.mark.parametrize("is_list_first", [False, True])
+@pytest.mark.parametrize("shipped", [None, 9, 11])
+def test_orders_that_are_undone_and_imported_again_are_added_once(
+    shop, load, is_list_first, shipped
+):
+    if is_list_first:
+        load(*products(7), **EXPORTED)
+        shop.at(12.5)
+    report = book_orders(load, order(1, "processing", 3), ordered_units="add")
+    if not is_list_first:
+        shop.at(12.5)
+        load(*products(7), **EXPORTED)
+    shop.at(13).undo_import(report.import_id)
+    book_orders(load, order(1, "processing", 3), order(2, "pending", 1), ordered_units="add")
+    assert cups(shop) == (10, 4)
+    shop.at(14)
+    book_orders(load, order(1, "completed", 3, shipped=shipped), order(2, "pending", 1))
+    assert cups(shop) == (7, 1)
+
+
 def test_list_that_is_not_booked_leaves_an_order_inside_the_earlier_count(shop, load):
     book_orders(load, order(1, "processing", 3))
     shop.set_on_hand("CUP", 7, force=True, occurred_at=hour(9.5))
