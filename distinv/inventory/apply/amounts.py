@@ -46,6 +46,8 @@ def spread(lines: Iterable[LineRow], amounts: Amounts, default_location: str) ->
         else:
             key = line.sku, line.location
             result[key] = result.get(key, 0) + line.quantity
+    if not unplaced:
+        return result
     last_locations: dict[str, str] = {}
     for key, amount in amounts.items():
         sku, location = key
@@ -66,6 +68,8 @@ def check_within(
     wanted: Amounts, amounts: Mapping[tuple[str, str], int], reason: Reason, number: int
 ) -> None:
     """Reject the command, listing every excess, unless `amounts` cover all that is wanted."""
+    if wanted == amounts:
+        return
     excess = tuple(
         ShortageRow(*key, quantity, amounts.get(key, 0))
         for key, quantity in wanted.items()

@@ -184,14 +184,13 @@ class ReferenceIndex(HashIndex):
         suffix = seq.to_bytes(SEQ_BYTES)
         entry = _hash(text, self.HASH_BYTES) + suffix
         shard = self._buffer[entry[0]]
-        # A command adds a text twice if, for example, two of its operations share a reference. The
-        # first two tests are cheap, and spare most calls the search.
-        if (
-            seq == self._last_seq
-            and shard.endswith(suffix)
-            and any(self._search(shard, entry[: self.HASH_BYTES], seq, seq, newest_first=True))
-        ):
-            return
+        # A command adds a text twice if, for example, two of its operations share a reference.
+        # Only if another of its texts has followed in the same shard does that take a search.
+        if seq == self._last_seq and shard.endswith(suffix):
+            if shard.endswith(entry):
+                return
+            if any(self._search(shard, entry[: self.HASH_BYTES], seq, seq, newest_first=True)):
+                return
         self._last_seq = seq
         self._put(entry)
         self.unlogged.append(entry)
