@@ -1,4 +1,4 @@
-"""An import scans the ledger for its orders only if the scan is likely to reach the end."""
+"""An import reads no more of the ledger than it needs for its orders."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ import pytest
 from support.files.order_imports import PLAIN, OrderImportStore
 
 from distinv.files.orders import ledger
+from distinv.inventory.ledger import ledger_facts
 from distinv.inventory.protocol.rules import LIMITS
 
 
@@ -37,3 +38,24 @@ def test_import_starts_no_ledger_scan_that_it_would_give_up(
         scanned.clear()
         shop.load(PLAIN, rows, dry_run=True)
         assert scanned == []
+
+
+def test_booking_does_not_search_an_undo_again_for_each_order(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    searched = []
+    share_of = ledger_facts.share_of
+
+    def counting_share_of(*arguments: Any) -> Any:
+        searched.append(arguments)
+        return share_of(*arguments)
+
+    rows = " ".join([f"{number},A,1" for number in range(5)])
+    with OrderImportStore(tmp_path) as shop:
+        shop.undo_import(shop.load(PLAIN, rows).import_id)
+        monkeypatch.setattr(ledger_facts, "share_of", counting_share_of)
+        shop.load(PLAIN, rows, dry_run=True)
+        in_preview = len(searched)
+        searched.clear()
+        assert shop.load(PLAIN, rows).applied == 5
+        assert len(searched) == in_preview
