@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from array import array
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from itertools import islice
+from typing import TypeAlias
 
 from attrs import frozen
 
@@ -21,6 +23,8 @@ _SAMPLE_ROWS = 200
 _TITLE_WORDS = 30
 _TIME_WORDS = 5
 """The length of a time such as "March 2, 2026 8:00 AM"."""
+
+ColumnKey: TypeAlias = tuple[str, int | str | None, int | str | None]
 
 
 @frozen
@@ -40,8 +44,22 @@ class TimeColumn:
     def heading(self) -> str:
         return self.title_words if self.title_time else self.label
 
+    @property
+    def key(self) -> ColumnKey:
+        """The source of the cells. A label may be read with or without a column of clocks."""
+        return self.label, self.day_place, self.clock_place
+
     def cells(self) -> Iterator[tuple[int, str]]:
-        """Yield the number and the written time of every line."""
+        """Iterate over the number and the written time of every line."""
+        if self.table.kind != "orders":
+            return self._read_cells()
+        # The dates of orders are needed several times, and each pass parses the whole file.
+        if self.key not in self.table.time_cells:
+            self.table.time_cells[self.key] = _compact(self._read_cells())
+        lines, cells = self.table.time_cells[self.key]
+        return zip(lines, cells, strict=True)
+
+    def _read_cells(self) -> Iterator[tuple[int, str]]:
         for row in _raw_rows(self.table):
             cell = self.title_time or _cell_at(row, self.day_place)
             if self.clock_place is not None:
@@ -49,12 +67,27 @@ class TimeColumn:
             yield row.line, cell
 
 
+def _compact(cells: Iterable[tuple[int, str]]) -> tuple[Sequence[int], Sequence[str]]:
+    """Return the line numbers and the texts of cells. Equal neighbors share one string."""
+    lines = array("q")
+    texts = []
+    text = ""
+    for line, cell in cells:
+        if cell != text:
+            text = cell
+        lines.append(line)
+        texts.append(text)
+    return lines, texts
+
+
 def time_columns(table: Table, chosen: Collection[str] = ()) -> list[TimeColumn]:
     """Return the columns of dates. If there are none, return those with times of day.
 
     The `chosen` headings are dates whatever their cells say, so that bad cells get reported.
     """
-    samples = _samples(table)
+    if table.time_samples is None or table.is_json:  # JSON keys appear as the rows are read.
+        table.time_samples = _samples(table)
+    samples = table.time_samples
     places = list(samples)
     labels = list(map(str, places)) if table.is_json else table.labels(table.headings)
     cells = list(samples.values())

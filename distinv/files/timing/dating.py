@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from datetime import date, datetime, time, timedelta, tzinfo
 from functools import cache, lru_cache
@@ -54,7 +54,9 @@ class Reading:
         self.is_chosen = is_chosen
         self._spans = column.table.spans
         self._steady_zone = cache(_steady_zone)
-        self.span_of = lru_cache(_CACHED_CELLS)(self._span_of)
+        # `departures` asks again for the date of every order, and keeps the spans anyway.
+        cached_cells = None if column.table.kind == "orders" else _CACHED_CELLS
+        self.span_of = lru_cache(cached_cells)(self._span_of)
 
     def _span_of(self, cell: str) -> Span | None:
         """Return what a cell says, or None if nothing. A chosen reading raises InvalidRequest."""
@@ -75,6 +77,9 @@ class Reading:
         return span
 
     def _period_of(self, written: WrittenTime, text: str) -> Span:
+        if written.clock is not None and (instant := self._instant_of(written)):
+            time_us = time_us_of(instant)
+            return Span(time_us, time_us)
         start_us = self._edge_us(written.day, time.min)
         end_us = self._edge_us(written.day, LAST_INSTANT)
         if written.clock is None:
@@ -83,9 +88,6 @@ class Reading:
             if self.choice.use == DAY_END:
                 return Span(end_us, end_us)
             return Span(start_us, end_us, str(written.day))
-        if instant := self._instant_of(written):
-            time_us = time_us_of(instant)
-            return Span(time_us, time_us)
         if not self.is_chosen:  # In any zone, the time is within a day of the written date.
             return Span(start_us - DAY_US, end_us + DAY_US, str(written.day))
         raise InvalidRequest(
@@ -119,6 +121,14 @@ class Reading:
 
 def readings_of(column: TimeColumn) -> list[Reading]:
     """Return a reading for each plausible order of day and month, the likelier one first."""
+    known = column.table.readings
+    if column.key not in known:
+        choices = [Choice(USE, order) for order in _plausible_orders(column)]
+        known[column.key] = [Reading(column, choice, meaning_of(column)) for choice in choices]
+    return known[column.key]
+
+
+def _plausible_orders(column: TimeColumn) -> Sequence[str]:
     written = WrittenTimes(column.cells())
     orders = written.spelling().orders
     if len(orders) > 1:
@@ -127,7 +137,7 @@ def readings_of(column: TimeColumn) -> list[Reading]:
         # Files list the past, and are mostly fresh.
         past = [order for order in orders if latest_us[order] <= now_us + DAY_US]
         orders = sorted(past or orders, key=lambda order: abs(now_us - latest_us[order]))
-    return [Reading(column, Choice(USE, order), meaning_of(column)) for order in orders]
+    return orders
 
 
 def choices_for(table: Table, columns: list[TimeColumn]) -> dict[str, Choice]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Container, Mapping, Sequence
+from functools import reduce
 from typing import NamedTuple
 
 from distinv._util.messages import Message
@@ -63,12 +64,13 @@ class Dates:
         self.unreadable: dict[int, str] = {}
         self.has_dates = False
         for line, cell in column.cells():
-            self._add(line, cell, readings)
+            if cell:
+                self._add(line, cell, readings)
 
     def _add(self, line: int, cell: str, readings: Sequence[Reading]) -> None:
         spans = [span for reading in readings if (span := reading.span_of(cell))]
         if spans:
-            self.spans[line] = min(spans)._replace(end_us=max(span.end_us for span in spans))
+            self.spans[line] = reduce(_covering, spans)
             self.has_dates = True
         elif is_blank(cell.strip()) or not cell.strip("0/-:. "):  # As in `0000-00-00`.
             return
@@ -86,6 +88,11 @@ class Dates:
         if self.is_ignored or len(self._orders) > 1:
             return answers_for(self.label, self._orders)
         return []
+
+
+def _covering(span: Span, other: Span) -> Span:
+    """Return the earlier of two spans, extended to the end of both."""
+    return min(span, other)._replace(end_us=max(span.end_us, other.end_us))
 
 
 def shipping_dates(table: Table) -> Dates | None:
