@@ -34,7 +34,7 @@ class Figures:
         self._units = units
         self._moved: defaultdict[str, dict[str, int]] = defaultdict(dict)
         """Net stock change by location and SKU."""
-        self._totals: Counter[tuple[str, str, int]] = Counter()
+        self._totals: defaultdict[tuple[str, str, int], int] = defaultdict(int)
         """Sum of the quantities by location, unit and scale."""
         self.before: defaultdict[str, dict[str, int]] = defaultdict(dict)
         """The earlier net stock by location and SKU, at least for the `largest` changes."""
@@ -42,14 +42,16 @@ class Figures:
         """Number of levels that change."""
         self.shortfalls: Counter[tuple[str, str]] = Counter()
         """The growth of each level's shortfall."""
-        self._waiting: Counter[tuple[str, str]] = Counter()
+        self._waiting: defaultdict[tuple[str, str], int] = defaultdict(int)
 
     def add_waiting(
         self, before: Mapping[tuple[str, str], int], after: Mapping[tuple[str, str], int]
     ) -> None:
         """Record a change of the units that one order waits for."""
-        self._waiting.update(after)
-        self._waiting.subtract(before)
+        for level, units in after.items():
+            self._waiting[level] += units
+        for level, units in before.items():
+            self._waiting[level] -= units
 
     def waiting_changes(self) -> tuple[Line, ...]:
         """Return the net changes of the waiting units, the largest first."""

@@ -16,6 +16,7 @@ from distinv.api import paging
 from distinv.api.arguments import as_happened
 from distinv.api.backend import Backend
 from distinv.api.memos import WithMemo, list_with_memos
+from distinv.files.orders.quantities import are_equal
 from distinv.inventory.protocol.commands import (
     Amend,
     Backorder,
@@ -34,7 +35,7 @@ _STATES: tuple[ReservationState, ...] = ("waiting", "committed")
 """A person can commit the backorder, and its goods then still wait."""
 
 
-class WaitingMemo(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class WaitingMemo(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False):
     """The facts about a waiting order. They are stored, so a new field needs a default."""
 
     source: str
@@ -99,7 +100,7 @@ class WaitingOrder(NamedTuple):
 
 
 def lines_of(units: Mapping[LevelKey, int]) -> tuple[LineRow, ...]:
-    return tuple([LineRow(sku, units[sku, location], location) for sku, location in sorted(units)])
+    return tuple([LineRow(sku, count, at) for (sku, at), count in sorted(units.items())])
 
 
 def changing(
@@ -122,12 +123,13 @@ def changing(
         of_order = msgspec.structs.replace(about, reference=reference or about.reference)
         backorder = Backorder(lines_of(units), MAIN, None, as_happened(of_order, True))
         return [backorder, SetMemo(None, memo.encode(), about)]
-    needed = units.copy()
+    needed = dict(units)
     for parcel, _ in parcels:
-        needed.update(parcel)
+        for level, quantity in parcel.items():
+            needed[level] = needed.get(level, 0) + quantity
     operations: list[Operation] = []
     # Shipping exactly the open lines needs no guard, as it fails if any of them has gone.
-    if units or needed != order.units:
+    if units or not are_equal(needed, order.units):
         operations.append(Amend(order.id, lines_of(needed or order.units), order.version, about))
     if units:
         operations.append(SetMemo(order.id, memo.encode(), about))

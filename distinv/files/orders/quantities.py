@@ -17,8 +17,17 @@ def units_of(rows: Iterable[ImportRow]) -> Counter[LevelKey]:
     """Add up the quantities of rows by level."""
     units: Counter[LevelKey] = Counter()
     for row in rows:
-        units[row.sku, row.location] += row.quantity
+        level = row.sku, row.location
+        units[level] = units.get(level, 0) + row.quantity  # `+=` is slower for a new key.
     return units
+
+
+def are_equal(units: Mapping[LevelKey, int], others: Mapping[LevelKey, int]) -> bool:
+    """Compare units like two `Counter`s, whose own comparison is slow."""
+    if units.items() == others.items():
+        return True
+    has_zeros = 0 in units.values() or 0 in others.values()
+    return has_zeros and Counter(units) == Counter(others)
 
 
 def by_sku(units: Mapping[LevelKey, int]) -> Counter[str]:

@@ -49,6 +49,9 @@ class Repetitions:
         """Count an item once if the order lists it under several statuses, or ask whether to."""
         if self.first_pass.table.options.repeated_lines == "add":
             return
+        rows = self.order.of(*self.order.rows)
+        if len({row.sku for row in rows}) == len(rows):
+            return  # No item is listed twice.
         repeated: set[ImportRow] = set()
         for listings in self._listings_by_item():
             if len(listings) == 1:

@@ -119,5 +119,9 @@ class OrderReservations:
     def state_of(self, reference: str) -> list[object]:
         """Return values that change whenever an order's backorder does, unless it is shipped."""
         own = self.waiting.get(reference)
-        released = [("released", number) for number in sorted(self._released.get(reference, ()))]
-        return [*released, ("waiting", own.id, own.version)] if own else [*released]
+        state: list[object] = []
+        if reference in self._released:
+            state += [("released", number) for number in sorted(self._released[reference])]
+        if own:
+            state.append(("waiting", own.id, own.version))
+        return state

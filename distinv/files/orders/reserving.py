@@ -19,7 +19,7 @@ from distinv.files.orders.changes import OrderComparison
 from distinv.files.orders.days import date_in
 from distinv.files.orders.ledger import BookedOrders
 from distinv.files.orders.order import LEFT, WAITING, FileOrder, OrderPlan, Reserving
-from distinv.files.orders.quantities import units_of
+from distinv.files.orders.quantities import are_equal, units_of
 from distinv.files.orders.restocking import Restocking
 from distinv.files.orders.shipping import Shipping
 from distinv.files.orders.voided_shipments import VoidedShipments
@@ -73,7 +73,7 @@ class Reserver:
         reserved = self._ledger.waiting.get(order.reference)
         if reserved is not None:
             is_same_day = date_in(reserved.memo.day) == date_in(rows[0].day)
-            if not is_same_day or reserved.units != units_of(rows):
+            if not is_same_day or not are_equal(reserved.units, units_of(rows)):
                 return None
         elif not self._may_reserve(order) and any(row.stage == WAITING for row in rows):
             return None

@@ -209,10 +209,11 @@ class Shipping:
         return self._sign_of(verdict) is Sign.NONE
 
     def _sign_of(self, verdict: Verdict) -> Sign:
-        if verdict not in self._signs:
+        sign = self._signs.get(verdict)
+        if sign is None:
             has_rule = self._statuses.removed.has_rule
-            self._signs[verdict] = sign_of_line(verdict, has_removal_rule=has_rule)
-        return self._signs[verdict]
+            sign = self._signs[verdict] = sign_of_line(verdict, has_removal_rule=has_rule)
+        return sign
 
     def _is_sold(self, order: FileOrder) -> bool:
         kept = order.units("sold")
@@ -341,15 +342,17 @@ class Shipping:
             return memo  # A file with the next shipment need not have any later date.
         return replace(memo, seen_us=max(memo.seen_us, booked_us))
 
+    def _is_subtracted(self, row: ImportRow) -> bool:
+        return is_subtracted_in_shop(self._statuses.judge(row).statuses)
+
     def memo_of(self, order: FileOrder, reserved: WaitingOrder | None) -> WaitingMemo:
         """Return the memo of an order that this file shows as waiting."""
         rows = order.of("sold")
-        statuses = {status for row in rows for status in self._statuses.judge(row).statuses}
         memo = WaitingMemo(
             source=self.source,
             import_id=self._import_id,
             seen_us=self.seen_us,
-            is_subtracted_in_shop=not self._is_system and is_subtracted_in_shop(statuses),
+            is_subtracted_in_shop=not self._is_system and any(map(self._is_subtracted, rows)),
             ordered_us=self.ordered_us(order),
             listed_us=self._table.spans.now_us,
             file=self._table.digest[:8],

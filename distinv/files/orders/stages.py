@@ -75,7 +75,7 @@ def is_partly_shipped(verdict: Verdict) -> bool:
 
 def is_subtracted_in_shop(statuses: Collection[Status]) -> bool:
     """Return whether WooCommerce has taken an order with these statuses off its own stock."""
-    return any(status.key in words_for("status_subtracted").keys for status in statuses)
+    return not words_for("status_subtracted").keys.isdisjoint([each.key for each in statuses])
 
 
 def paid_question(verdict: Verdict) -> Question:

@@ -80,10 +80,12 @@ class UnlistedItems:
         return skus
 
     def _skus_to_leave_out(self, reference: str, rows: Sequence[ImportRow]) -> set[str]:
-        skus = {row.sku for row in rows if row.sku in self.chosen and self._is_unlisted(row.sku)}
-        # A bag that has become an item stays out of the orders that were booked without it.
-        # Otherwise, they would all look changed.
-        skus |= self._listed_since_sale(reference, rows)
+        skus: set[str] = set()
+        if self.chosen:
+            skus = set(filter(self._is_unlisted, self.chosen & {row.sku for row in rows}))
+            # A bag that has become an item stays out of the orders that were booked without it.
+            # Otherwise, they would all look changed.
+            skus |= self._listed_since_sale(reference, rows)
         for code in self._ledger.unlisted_items(reference) | self._recorded(reference, rows):
             skus.add(self._first_pass.skus.get(code, code))  # It may have become a barcode.
         if skus and self._ledger.has(reference):
@@ -110,7 +112,9 @@ class UnlistedItems:
 
     def skus_of(self, reference: str) -> tuple[str, ...]:
         """Return the SKUs that were left out of an order."""
-        return tuple(sorted({row.sku for row in self._left_out.get(reference, ())}))
+        if reference not in self._left_out:
+            return ()
+        return tuple(sorted({row.sku for row in self._left_out[reference]}))
 
     def ordered_rows(self, reference: str) -> list[ImportRow]:
         """Return the ordered lines that were left out."""
@@ -127,9 +131,9 @@ class UnlistedItems:
 
     def note_if_unrecorded(self, order: FileOrder) -> None:
         """Remember a valid order if no sale will name the items that were left out of it."""
-        rows = self.ordered_rows(order.reference)
-        if not rows or "sold" in order.rows:
+        if "sold" in order.rows:
             return
+        rows = self.ordered_rows(order.reference)
         unlisted = {row.sku for row in rows if self._is_unlisted(row.sku)}
         # An earlier import may have recorded these items, and one entry is enough.
         if unlisted - self._recorded(order.reference, rows):

@@ -50,4 +50,7 @@ class Spool:
     def __iter__(self) -> Iterator[ImportRow]:
         self.flush()
         for (rows,) in self._database.execute("SELECT rows FROM rows ORDER BY part, rowid"):
-            yield from [self.replaced.get(row.line, row) for row in _decode(rows)]
+            if self.replaced:
+                yield from [self.replaced.get(row.line, row) for row in _decode(rows)]
+            else:
+                yield from _decode(rows)

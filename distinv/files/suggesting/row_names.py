@@ -33,6 +33,8 @@ class RowNames:
 
     def read(self, cells: Sequence[Any]) -> RowName | None:
         """Return a row's name, or None for a row without goods, such as that of an image."""
+        if not self._title:
+            return None
         title = next(iter(_texts(cells, self._title)), "")
         product = next(iter(_texts(cells, self._product)), "")
         variants = _texts(cells, self._variants)
@@ -52,6 +54,8 @@ class RowNames:
 
 def _texts(cells: Sequence[Any], positions: Sequence[int]) -> list[str]:
     """Return the filled cells at these positions."""
-    present = [cells[position] for position in positions if position < len(cells)]
-    texts = [clean(str(cell), is_code=False) for cell in present]
-    return [text for text in texts if text]
+    texts = []
+    for position in positions:
+        if position < len(cells) and (text := clean(str(cells[position]), is_code=False)):
+            texts.append(text)
+    return texts

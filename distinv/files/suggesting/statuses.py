@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import lru_cache
 from typing import get_args
 
 from distinv.files.words import flag_key, heading_of, status_key, words_for
@@ -13,6 +14,7 @@ MEANINGS: dict[str, Meaning] = {
 USUAL = " ".join(map(heading_of, words_for("fixed_status_usual").spellings))
 
 
+@lru_cache(256)
 def meaning_of(text: str) -> Meaning | None:
     """Return the meaning of a status in a cell, or None if it is unknown."""
     return MEANINGS.get(status_key(text))
