@@ -134,21 +134,31 @@ class Reserver:
         plan.ignored |= dict.fromkeys([row.line for row in rows], reason)
 
     def reserve_again(self, plan: OrderPlan, comparison: OrderComparison) -> None:
-        """Take back a shipment that has been voided, and reserve its goods."""
+        """Take back a shipment that has been voided, and reserve or ship its goods again."""
         order = comparison.order
         booked = comparison.booked
         if not booked.sales or plan.conversions or not self._may_reserve(order):
             return
-        units = _taken(booked, self.voided.units(plan, comparison, self._convertible(order)))
+        rows = self._convertible(order)
+        is_sent_again = self.voided.is_sent_again(order)
+        voided = units_of(rows) if is_sent_again else self.voided.units(plan, comparison, rows)
+        units = _taken(booked, voided)
         if not units:
             return
         goods = booked.take_all(units, "unshipped")
         plan.back += goods
         waiting = plan.reserving.units.copy() if plan.reserving else Counter[LevelKey]()
+        again: Counter[LevelKey] = Counter()
         for back in goods:
-            waiting[back.sku, back.location] += back.quantity
+            again[back.sku, back.location] += back.quantity
+        if is_sent_again:
+            plan.sale = rows if booked.has_locations else list(_where_reserved(rows, again))
+        else:
+            waiting += again
         reserved = self._ledger.waiting.get(order.reference)
         memo = self._shipping.memo_after_voiding(order, booked.sold_by[-1].time_us)
+        if is_sent_again:
+            memo = replace(memo, seen_us=booked.sold_by[-1].time_us)
         if reserved is None:  # An undo of the import that has sold the order must still remove it.
             memo = replace(memo, import_id=booked.sold_by[0].import_id)
         plan.reserving = Reserving(order.reference, reserved, waiting, memo)

@@ -179,6 +179,15 @@ class Shipping:
             return False
         return self._shipped is not None or self._sign_of(verdict) is Sign.UNSHIPPED
 
+    def fulfilled_us(self, order: FileOrder) -> int:
+        """Return when a Shopify order that consists only of parcels has left, or else 0."""
+        removed = self._statuses.removed
+        rows = order.of("sold")
+        if not removed.has_rule or any(removed.needs_no_shipping(row.line) for row in rows):
+            return 0
+        spans = [self._stated(order, row) if row.stage == LEFT else None for row in rows]
+        return min([span.start_us if span else 0 for span in spans], default=0)
+
     def says_whether_shipped(self, row: ImportRow) -> bool:
         """Return whether a line has a status about its shipping, or a cell for its date."""
         sign = self._sign_of(self._statuses.judge(row))

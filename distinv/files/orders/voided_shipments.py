@@ -68,6 +68,25 @@ class VoidedShipments:
             return True
         return self._shipping.lacks_later_orders
 
+    def is_sent_again(self, order: FileOrder) -> bool:
+        """Return whether a Shopify order has left after all of it had been booked as shipped.
+
+        Its first shipment was then voided between two files. Other systems may state a date of
+        delivery, and a line that has no goods can be fulfilled later.
+        """
+        if not order.is_plain_sale or order.reference in self._ledger.waiting:
+            return False
+        left_us = self._shipping.fulfilled_us(order)
+        if left_us <= self._ledger.last_booked_us(order.reference):
+            return False
+        booked = self._ledger.balance(order.reference)
+        units = order.units("sold")
+        if booked.back or booked.match_sales(units, units) != units:
+            return False
+        return all(
+            sale.is_signed and sale.has_left and not sale.unlisted for sale in booked.sold_by
+        )
+
     def is_outdated(self, comparison: OrderComparison) -> bool:
         """Return whether the file still shows a shipment that a newer file has voided."""
         order = comparison.order

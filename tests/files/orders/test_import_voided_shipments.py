@@ -57,6 +57,24 @@ def test_any_export_can_void_a_shipment(shop, headings, shipped, unshipped):
     assert shop.stock() == (17, 0)
 
 
+@pytest.mark.parametrize("was_reserved", [False, True])
+@pytest.mark.parametrize(("count_at", "counted"), [(9.5, 20), (14, 20), (35, 17)])
+def test_shipment_that_is_repeated_between_two_files_moves(shop, was_reserved, count_at, counted):
+    if was_reserved:
+        shop.load(SHOPIFY, *UNFULFILLED)
+    if count_at < 12:
+        shop.at(count_at).count(MUG=counted)
+    shop.at(12).load(SHOPIFY, *FULFILLED)
+    if count_at > 12:
+        shop.at(count_at).count(MUG=counted)
+    again = shopify("fulfilled", "3,MUG,true,fulfilled", shipped=30)
+    shop.at(40).load(SHOPIFY, *again)
+    seq = shop.seq
+    for lines in FULFILLED, again:
+        shop.at(41).load(SHOPIFY, *lines)
+    assert (shop.seq, shop.stock()) == (seq, (17, 0))
+
+
 def test_file_that_ends_before_a_waiting_order_voids_no_shipment(shop):
     shop.at(20).load(SHOPIFY, *FULFILLED, LATER_ORDER)
     shop.at(21).load(SHOPIFY, *UNFULFILLED)
