@@ -27,8 +27,13 @@ def day_of(date: object, statuses: dict[str, object]) -> str:
     """
     if not date:
         return ""
-    day = _TIME.sub("", str(date)[:40]).strip()
-    return _day_with_statuses(day, str(list(statuses.values()))[:80])
+    return _day_of_texts(str(date)[:40], str(list(statuses.values()))[:80])
+
+
+@lru_cache(1)
+def _day_of_texts(date: str, statuses: str) -> str:
+    """Cache the last result, because the lines of an order repeat its date."""
+    return _day_with_statuses(_TIME.sub("", date).strip(), statuses)
 
 
 def with_clock(day: str, written: str) -> str:

@@ -31,7 +31,10 @@ class OrderReservations:
         self._keeps_ended = False
         self._watched: set[str] = set()
         self.by_order: dict[str, dict[int, Reservation]] = {}
-        """The open reservations of each order. If there is an archive, also the ended ones."""
+        """The open reservations of each order. If there is an archive, also the ended ones.
+
+        A backorder in `waiting` is left out until it has shipped a part, since they can be many.
+        """
         self.waiting: dict[str, WaitingOrder] = {}
         """The open backorders of imports, even those of orders that the file lacks."""
         self._released: dict[str, dict[int, _Released]] = {}
@@ -71,7 +74,7 @@ class OrderReservations:
         self._watched.add(reference)
 
     async def refresh(self, references: Iterable[str]) -> None:
-        known = [each for each in references if each in self.by_order or each in self._watched]
+        known = [each for each in references if self.has_any(each) or each in self._watched]
         for reference in known:
             self.by_order.pop(reference, None)
             self.waiting.pop(reference, None)
@@ -89,12 +92,15 @@ class OrderReservations:
         reference = reservation.reference or ""
         if order := WaitingOrder.of(row):
             self.waiting[reference] = order
-        if not is_listed:
+        if not is_listed or (order and not reservation.fulfilled):
             return
         if self._keeps_ended or reservation.state in OPEN_STATES:
             self.by_order.setdefault(reference, {})[reservation.id] = reservation
         if reservation.state == "released" and (memo := WaitingMemo.decode(row.memo)):
             self._released.setdefault(reference, {})[reservation.id] = _Released(reservation, memo)
+
+    def has_any(self, reference: str) -> bool:
+        return reference in self.by_order or reference in self.waiting
 
     def others(self, reference: str) -> list[Reservation]:
         """Return an order's reservations, except for an import's open backorder."""
