@@ -36,6 +36,11 @@ class Filter(NamedTuple):
     location: str
     order: Order = "sku"
 
+    @property
+    def compares_with_total(self) -> bool:
+        """Whether one location is shown, but its items are selected by their stock everywhere."""
+        return self.show == "low" and bool(self.location)
+
     def find(self, copy: StockCopy, start: int, count: int) -> tuple[int, list[Item]]:
         """Return the number of matching items, and `count` of them from `start` on."""
         return copy.find(self.text, _SELECTIONS[self.show], start, count, self.location, self.order)
@@ -182,8 +187,10 @@ async def table(visit: Visit) -> FilteredRows:
             for location in _locations_to_list(copy, item, chosen):
                 stock = stock_of(copy, item, location)
                 numbers = stock.on_hand, stock.reserved, stock.waiting, stock.available
-                row = amounts(item, *numbers, stock.reorder_point)
-                yield [item.sku, item.name, item.unit, *row, location, *oversold(stock)]
+                row = [*amounts(item, *numbers, stock.reorder_point), location]
+                if chosen.compares_with_total:
+                    row += amounts(item, stock.available_anywhere)
+                yield [item.sku, item.name, item.unit, *row, *oversold(stock)]
 
     def shortages() -> Iterator[Row]:
         for item in items:
@@ -192,14 +199,15 @@ async def table(visit: Visit) -> FilteredRows:
             yield [item.sku, item.name, item.unit, *row, *oversold(stock)]
 
     headings = [_("SKU"), _("Name"), _("Unit")]
-    if chosen.show == "all":
+    name = "stock" if chosen.show == "all" else f"stock-{chosen.show}"
+    if chosen.show == "all" or chosen.location:
         headings += [_("On hand"), _("Reserved"), _("Awaiting shipment"), _("Available")]
         headings += [_("Reorder point"), _("Location")]
-        return FilteredRows("stock", headings + oversold_headings, cooperatively(levels()))
+        if chosen.compares_with_total:
+            headings.append(_("Available at all locations"))
+        return FilteredRows(name, headings + oversold_headings, cooperatively(levels()))
     headings += [_("Available at all locations"), _("Awaiting shipment"), _("Reorder point")]
-    return FilteredRows(
-        f"stock-{chosen.show}", headings + oversold_headings, cooperatively(shortages())
-    )
+    return FilteredRows(name, headings + oversold_headings, cooperatively(shortages()))
 
 
 def _locations_to_list(copy: StockCopy, item: Item, chosen: Filter) -> list[str]:
