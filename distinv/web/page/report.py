@@ -13,6 +13,7 @@ from distinv._util.times import UnknownZone, check_local_zone
 from distinv._util.zones import local_zone_name
 from distinv.api.backend import backend_of
 from distinv.api.periods import period_of
+from distinv.errors import DistinvError
 from distinv.files.export.report import StockReport
 from distinv.model import Item, Period
 from distinv.web.page.history import chosen_days
@@ -22,7 +23,11 @@ from distinv.web.page.visit import PageRoute, Visit
 
 
 def routes() -> list[PageRoute]:
-    return [PageRoute("GET", "/ui/report", _form, "history")]
+    return [_form_route()]
+
+
+def _form_route() -> PageRoute:
+    return PageRoute("GET", "/ui/report", _form, "history")
 
 
 async def _form(visit: Visit) -> Response:
@@ -33,6 +38,13 @@ async def _form(visit: Visit) -> Response:
     return visit.render("report", 200, time_zone=local_zone_name())
 
 
+def show_problem(visit: Visit, error: DistinvError | FormError) -> Response:
+    """Answer a download that has failed with the form, which keeps what was entered."""
+    visit.route = _form_route()  # Otherwise, each live update would request the download again.
+    visit.fail(error)
+    return visit.render("report", time_zone=local_zone_name())
+
+
 async def table(visit: Visit) -> FilteredRows:
     _ = visit.language
     since, until = chosen_days(visit)
@@ -41,6 +53,8 @@ async def table(visit: Visit) -> FilteredRows:
     by_location = visit.query.get("by") == "location" or bool(location)
     report = StockReport(since, until, by_location=by_location, by_event=dated_by == "event")
     await report.read(backend_of(visit.client))
+    if next(_rows(report, location), None) is None:
+        raise FormError(_why_empty(visit, location))
     labels = {
         "sku": _("SKU"),
         "name": _("Name"),
@@ -62,6 +76,20 @@ async def table(visit: Visit) -> FilteredRows:
     headings = [labels[column] for column in report.headings()]
     period = await period_of(backend_of(visit.client), since, until, dated_by)
     return FilteredRows("report", headings, cooperatively(_rows(report, location)), period)
+
+
+def _why_empty(visit: Visit, location: str) -> str:
+    _ = visit.language
+    if location:
+        cause = _(
+            "The report is empty: {name} had no stock or movement in this period.", name=location
+        )
+    else:
+        cause = _("The report is empty: there was no stock or movement in this period.")
+    if _dated_by(visit) == "event":
+        return cause
+    advice = _("To include movements that were entered later, choose “By the day it happened”.")
+    return f"{cause} {advice}"
 
 
 def _dated_by(visit: Visit) -> Literal["booking", "event"]:

@@ -10,6 +10,8 @@ from distinv.web.access import Access
 from distinv.web.cookies import credential_cookie
 from distinv.web.page import chosen_location
 from distinv.web.page.visit import Visit
+from distinv.wire.key_file import key_from_bytes
+from distinv.wire.seal import KEY_BYTES
 
 FORM_BYTES_MAX = 16 << 10
 _STAY_S = 30 * 24 * 3600
@@ -34,10 +36,29 @@ def token_in_form(visit: Visit) -> str:
     return "".join(text.rpartition(CREDENTIAL_PREFIX)[2].partition("#")[0].split())
 
 
+def has_cluster_key(visit: Visit) -> bool:
+    """Return whether the form has the text of a key file, instead of a credential."""
+    content = visit.form.get("credential", "").lstrip("\ufeff\ufffd").encode()
+    if len(content) == KEY_BYTES:  # Any text of this length would pass as a raw key.
+        return False
+    try:
+        key_from_bytes(content)
+    except ConfigError:
+        return False
+    return True
+
+
+def reject_cluster_key(visit: Visit) -> Response:
+    _ = visit.language
+    cause = _("This file is a cluster key, which belongs on the servers only.")
+    advice = _("Sign in with a credential file, which the command “distinv credential” creates.")
+    return visit.render("sign_in", 403, problem=f"{cause} {advice}")
+
+
 async def remember(visit: Visit) -> Response:
     """Keep the form's credential in the browser, once a server has accepted it."""
     visit.work_at(visit.workplace or chosen_location.usual(visit))
-    response = visit.redirect("/")
+    response = visit.redirect(visit.back())
     age_s = _STAY_S if "stay" in visit.form else None
     name = credential_cookie(visit.client, visit.request.cookies)
     visit.set_cookie(response, name, token_in_form(visit), age_s)

@@ -67,6 +67,8 @@ async def download(shop, name, query=""):
         client=shop.client, stock=shop.stock, language=LANGUAGES["en"], query=values
     )
     visit.number = lambda name: int(values[name])
+    visit.location = values.get("location", "")
+    visit.claims = None
     visit.item = shop.stock.get_item
     table = await TABLES[name](visit)
     return [dict(zip(table.headings, row, strict=True)) async for row in table.rows]

@@ -61,9 +61,9 @@ async def test_year_is_said_to_be_a_seq(shop, path):
 
 async def test_page_states_the_period_and_the_zone(shop):
     assert "in the time zone" in await shop.text("/ui/report")
-    response = await shop.get("/ui/download?table=report&from=2026-01-01&to=2026-01-31")
+    response = await shop.get("/ui/download?table=report&from=2026-01-01&to=2126-01-31")
     name = response.headers["content-disposition"]
-    assert "report-2026-01-01-to-2026-01-31-" in name
+    assert "report-2026-01-01-to-2126-01-31-" in name
     assert name.endswith('-by-booking-date.csv"')
 
 
