@@ -33,6 +33,18 @@ class Message(str):
         return partial(Message, **self.values), (self.template, *self.arguments)
 
 
+class Summarized(str):
+    """A message's value that has no template. A catalog can translate its `summary` instead."""
+
+    summary: str
+
+
+def summarized(text: str, summary: Message) -> Summarized:
+    value = Summarized(text)
+    value.summary = summary.template
+    return value
+
+
 RESOLVE_ADVICE = Message(
     "Send it again with the same key, or use `resolve(error.idempotency_key)`."
 )
@@ -41,6 +53,8 @@ FINISH_ADVICE = Message("call `resolve(error.idempotency_key)` to finish it and 
 """The same for an order that spans several partitions."""
 FOR_EXCEL = Message("for_excel=True")
 """An option of an export, which the command line and HTTP spell in their own ways."""
+STOCK_ELSEWHERE = Message("Other locations have stock.")
+"""The summary of the sentence that a server can add to a shortage."""
 
 
 def escaped(text: str) -> str:
@@ -79,7 +93,11 @@ def _messages_of(error: BaseException) -> Iterator[object]:
     yield vars(error).get("_message")  # See `set_text`.
     if rejection := vars(error).get("_reason"):  # See `rejections.with_reason`.
         reason, values = rejection
-        yield Message(reason.template, *values)
+        problem = Message(reason.template, *values)
+        yield problem
+        if values and isinstance(values[-1], str):  # See `rejections.hint_in`.
+            hint = summarized(values[-1], STOCK_ELSEWHERE)
+            yield join_messages(" ", [problem, hint])
     yield term(default_text(type(error)))
 
 
@@ -106,6 +124,8 @@ def translate(text: str, catalog: Mapping[str, str]) -> str:
     for name, value in text.values.items():
         if isinstance(value, Message):
             values[name] = translate(value, catalog)
+        elif isinstance(value, Summarized):
+            values[name] = catalog.get(value.summary, value)
     return catalog.get(text.template, text.template).format(*text.arguments, **values)
 
 

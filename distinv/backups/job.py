@@ -42,10 +42,12 @@ class Job(msgspec.Struct, frozen=True):
 
 
 class Outcome(msgspec.Struct, frozen=True):
-    """The result of a job. Exactly one field is set."""
+    """The result of a job. It is a file, a problem, or an empty shop."""
 
     file_name: str = ""
     problem: str = ""
+    errno: int | None = None
+    """The operating system's code for `problem`, if it has one."""
     is_empty: bool = False
     """Whether the shop has no stock to back up yet, or no longer has any items."""
 
@@ -54,13 +56,15 @@ def run(job: Job) -> Outcome:
     try:
         return _back_up(job)
     except (OSError, DistinvError) as error:
-        return Outcome(problem=describe(error))
+        return failure(error)
 
 
-def describe(error: Exception) -> str:
+def failure(error: Exception) -> Outcome:
+    problem = str(error)
     if isinstance(error, OSError) and error.filename:
-        return f"{error.filename}: {error.strerror}"
-    return str(error)
+        problem = f"{error.filename}: {error.strerror}"
+    cause = error if isinstance(error, OSError) else error.__cause__
+    return Outcome(problem=problem, errno=cause.errno if isinstance(cause, OSError) else None)
 
 
 def _back_up(job: Job) -> Outcome:

@@ -16,6 +16,8 @@ class BackupStatus(msgspec.Struct, frozen=True):
     """The time by which the next backup should exist."""
     problem: str = ""
     """The reason why the latest attempt failed, or "" if it did not."""
+    errno: int | None = None
+    """The operating system's code for `problem`, by which the page translates it."""
     is_on_data_disk: bool = False
     has_other_cluster: bool = False
     """Whether the folder has backups of another cluster of this name, such as a lost one."""

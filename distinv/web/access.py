@@ -15,6 +15,7 @@ from http import HTTPStatus
 import anyio
 from anyio.abc import TaskGroup
 
+from distinv._util.messages import Message
 from distinv.api.backend import backend_of
 from distinv.client.client import InventoryClient
 from distinv.credentials import CREDENTIAL_PREFIX, Credential, read_credential
@@ -121,7 +122,7 @@ class Access:
         token, credential = _read(authorization)
         if self._open_client is None or self._group is None:
             raise RequestError(
-                501, "no_credentials", "This application does not accept credentials."
+                501, "no_credentials", Message("This application does not accept credentials.")
             )
         bearer = self._bearers.pop(token, None)
         if bearer is None:

@@ -8,6 +8,7 @@ import anyio
 from starlette.requests import ClientDisconnect
 from starlette.types import Receive
 
+from distinv._util.messages import Message
 from distinv.web.guards import Headers
 from distinv.web.problems import RequestError
 
@@ -77,10 +78,9 @@ async def _copy(
     # Under an unmodified uvicorn, a request with an Upgrade header loses its body.
     is_dropped = not size and "upgrade" in headers and announces_body(headers)
     if is_dropped or size < _announced_bytes(headers):
-        advice = " without the Upgrade header" if is_dropped else ""
-        raise RequestError(
-            400, "incomplete_body", f"The request body is incomplete: send it again{advice}."
-        )
+        advice = Message(" without the Upgrade header") if is_dropped else ""
+        problem = Message("The request body is incomplete: send it again{advice}.", advice=advice)
+        raise RequestError(400, "incomplete_body", problem)
 
 
 def _announced_bytes(headers: Headers) -> int:
@@ -91,4 +91,5 @@ def _announced_bytes(headers: Headers) -> int:
 
 
 def _too_large(bytes_max: int) -> RequestError:
-    return RequestError(413, "too_large", f"The request body exceeds {bytes_max:,} bytes.")
+    problem = Message("The request body exceeds {limit:,} bytes.", limit=bytes_max)
+    return RequestError(413, "too_large", problem)

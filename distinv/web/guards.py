@@ -21,6 +21,7 @@ from starlette.responses import Response
 from starlette.routing import Route
 from starlette.types import Scope
 
+from distinv._util.messages import Message
 from distinv.web.access import BEARER_CHALLENGE
 from distinv.web.conditions import answer_query, for_query
 from distinv.web.problems import RequestError, busy, error_response
@@ -29,7 +30,7 @@ Headers = Mapping[str, str]
 
 FROM_OTHER_ACCOUNT = "distinv.from_other_account"
 """The key in a request's scope with which `OwnAccountProtocol` marks a stranger's request."""
-HOW_TO_ADD_A_KEY = (
+HOW_TO_ADD_A_KEY = Message(
     "run `distinv keygen shop.key` and `distinv credential owner --may office,operate --key "
     "shop.key --out owner.key`, add `--key shop.key` to your commands, and sign in with owner.key"
 )
@@ -106,8 +107,11 @@ class AnonymousPolicy:
             raise RequestError(
                 403,
                 "permission_denied",
-                "Without a cluster key, this shop serves only its own account and root. To let "
-                f"other accounts in, add a key: {HOW_TO_ADD_A_KEY}.",
+                Message(
+                    "Without a cluster key, this shop serves only its own account and root. To let "
+                    "other accounts in, add a key: {steps}.",
+                    steps=HOW_TO_ADD_A_KEY,
+                ),
             )
         if self.direct and (sign := _sign_of_proxy(scope, headers)):
             raise _needs_credential(f"A request through a proxy ({sign}) needs a credential")
@@ -129,7 +133,10 @@ class AnonymousPolicy:
         raise RequestError(
             421,
             "unknown_host",
-            f"Host {host!r:.100} is not allowed. Add it with --allow-host, or to `hosts`.",
+            Message(
+                "Host {host!r:.100} is not allowed. Add it with --allow-host, or to `hosts`.",
+                host=host,
+            ),
         )
 
 
@@ -154,7 +161,7 @@ def check_same_origin(headers: Headers, listed: Collection[str] = ()) -> None:
     if origin in listed:
         return
     if site not in ("none", "same-origin"):
-        raise RequestError(403, "cross_site", "Cross-site requests are not allowed.")
+        raise RequestError(403, "cross_site", Message("Cross-site requests are not allowed."))
     if origin is None:
         return
     host, sender = headers.get("host", "").lower(), origin.partition("://")[2].lower()
@@ -165,8 +172,12 @@ def check_same_origin(headers: Headers, listed: Collection[str] = ()) -> None:
     raise RequestError(
         403,
         "cross_site",
-        f"Cross-site requests are not allowed: Origin is {origin!r:.100}, but Host is "
-        f"{host!r:.100}. A proxy must forward Host unchanged, including the port.",
+        Message(
+            "Cross-site requests are not allowed: Origin is {origin!r:.100}, but Host is "
+            "{host!r:.100}. A proxy must forward Host unchanged, including the port.",
+            origin=origin,
+            host=host,
+        ),
     )
 
 

@@ -250,6 +250,7 @@ async def test_full_destination_loses_no_backup_and_is_tried_again(shop, monkeyp
             await shop.trade(days=4)
         assert shop.entries() == before
         assert "full" in shop.backups.status.problem
+        assert shop.backups.status.errno == errno.ENOSPC
         assert shop.backups.status.is_overdue(shop.now)
         await shop.wait(timedelta(minutes=1))
     assert shop.files()[:2] == before[1:]

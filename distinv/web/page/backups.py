@@ -13,6 +13,7 @@ from distinv.backups.fetching import fetch_backup
 from distinv.backups.status import BackupStatus
 from distinv.errors import DistinvError, PermissionDenied, StorageError
 from distinv.web.downloads import while_connected
+from distinv.web.page.foreign_errors import describe_errno
 from distinv.web.page.upload_store import cannot_store
 from distinv.web.page.visit import PageRoute, Visit
 from distinv.web.problems import RequestError
@@ -28,6 +29,18 @@ def status_of(visit: Visit) -> BackupStatus | None:
     """Return the status that `distinv serve --web` reports, or None on any other page."""
     read_status = getattr(visit.request.app.state, "read_backup_status", None)
     return None if read_status is None else read_status()
+
+
+def problem_of(visit: Visit, status: BackupStatus | None) -> str:
+    """Return the reason why the latest backup has failed, or "" if it has not."""
+    _ = visit.language
+    if status is None or not status.problem:
+        return ""
+    if _.is_english:
+        return status.problem
+    if cause := describe_errno(_, status.errno):
+        return _("Reason: {cause}.", cause=cause)
+    return _("The server’s log has the reason.")
 
 
 def may_back_up(visit: Visit) -> bool:

@@ -44,9 +44,18 @@ class Language:
     def __call__(self, text: str, /, **values: object) -> str:
         return self.texts.get(text, text).format(**values)
 
+    @property
+    def is_english(self) -> bool:
+        """Whether the texts of the servers and of the operating system need no translation."""
+        return self.code == "en"
+
+    def translate(self, text: str) -> str:
+        """Translate a `Message`. Any other text stays as it is."""
+        return translate(text, self.templates)
+
     def message(self, text: str) -> str:
-        """Translate a text of the importer, and start it with a capital letter."""
-        text = translate(text, self.templates)
+        """Translate a `Message`, and start it with a capital letter."""
+        text = self.translate(text)
         return text[:1].upper() + text[1:]
 
     def number(self, quantity: int, item: Item | None = None, *, signed: bool = False) -> str:

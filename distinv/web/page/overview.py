@@ -98,6 +98,7 @@ async def _overview(visit: Visit) -> Response:
         servers_are_well=_are_servers_well(visit),
         elections=elections,
         backup_status=backup_status,
+        backup_problem=backups.problem_of(visit, backup_status),
         is_backup_overdue=is_backup_overdue,
         may_back_up=backups.may_back_up(visit),
     )

@@ -13,7 +13,7 @@ import pytest
 
 import distinv
 from distinv import AnswerNeeded, InvalidRequest, InventoryStore, SkipRule
-from distinv._util.messages import Message, text_of
+from distinv._util.messages import STOCK_ELSEWHERE, Message, text_of
 from distinv.files.plain_texts import keeping_messages
 from distinv.files.reading.import_rows import FILE_KINDS
 from distinv.inventory.protocol.rejections import Reason
@@ -69,11 +69,12 @@ def has_words(template):
 @cache
 def used_templates():
     """Return the templates in the source, and the vocabulary that it passes to `term`."""
-    templates = set()
+    templates = {STOCK_ELSEWHERE.template}
     utilities = PACKAGE / "_util/times.py", PACKAGE / "_util/layout_limits.py"
     protocol = PACKAGE / "inventory/protocol"
     checks = protocol / "rules.py", protocol / "operations/catalog.py"
-    for path in [*IMPORTER, *PACKAGE.glob("api/history/**/*.py"), *utilities, *checks]:
+    history, web = PACKAGE.glob("api/history/**/*.py"), PACKAGE.glob("web/*.py")
+    for path in [*IMPORTER, *history, *web, *utilities, *checks]:
         for call in filter(is_message, ast.walk(parsed(path))):
             place = f"{path.name}:{call.lineno}"
             assert isinstance(call.args[0], ast.Constant), f"{place} needs a literal template"
@@ -107,6 +108,11 @@ def test_every_template_has_a_german_translation():
     assert "ignore the column" in used_templates()
     missing = sorted(filter(has_words, used_templates() - set(GERMAN.templates)))
     assert missing == [], "add these to web/page/de_importer/"
+
+
+def test_every_rejection_has_a_german_translation():
+    missing = [reason for reason in Reason if reason.template not in GERMAN.templates]
+    assert missing == [Reason.INVALID], "add these to web/page/de_importer/"
 
 
 @pytest.mark.slow
