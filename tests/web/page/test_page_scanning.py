@@ -26,7 +26,7 @@ def anyio_backend():
 
 
 @pytest.mark.slow
-async def test_delivery_is_one_command_and_keeps_its_settings(shop):
+async def test_delivery_is_one_command_and_keeps_only_its_location(shop):
     await shop.client.put_location("back")
     screen = await visit(shop)
     screen = await screen.scan(EAN, "FLOUR", "1,5", "MUG ", location="back", delivery_note="DN-7")
@@ -42,11 +42,7 @@ async def test_delivery_is_one_command_and_keeps_its_settings(shop):
         ("FLOUR", "back", 1750),
     }
     assert len({entry.seq for entry in entries}) == 1
-    assert (done.lines, done.fields["location"], done.fields["delivery_note"]) == (
-        [],
-        "back",
-        "DN-7",
-    )
+    assert (done.lines, done.fields["location"], done.fields["delivery_note"]) == ([], "back", "")
 
 
 @pytest.mark.slow
