@@ -97,12 +97,16 @@ class Draft:
             fields[f"confirmed.{line.id}"] = line.confirmed
         return fields
 
-    def scan(self, code: str) -> bool:
+    def scan(self, code: str, quantity: str = "") -> bool:
         """Add a scan, and return whether there was room for it. An unknown code gets a line too."""
         skus = self._copy.scanned(code) or self._copy.scanned(code.strip())
+        if len(skus) == 1 and quantity:
+            return self._put_first(DraftLine(skus[0], has_item=True, text=quantity))
         if len(skus) == 1:
             return self._add(self._copy.items[skus[0]], 1)
         code = code.strip()[:CODE_CHARS_MAX]
+        if quantity:
+            return self._put_first(DraftLine(code, has_item=False, text=quantity))
         if not skus and self._is_amount_of_newest(code):
             self.lines[0].text = code
             return True
@@ -129,7 +133,10 @@ class Draft:
         for line in self.lines:
             if line.id == line_id and not line.has_item:
                 self.remove(line_id)
-                self._add(self._copy.items[sku], line.scans)
+                if line.text == str(line.scans):
+                    self._add(self._copy.items[sku], line.scans)
+                else:  # The quantity was typed during an outage.
+                    self.scan(sku, line.text)
                 return
 
     def remove(self, line_id: str) -> None:

@@ -35,9 +35,15 @@ function rowFrom(templateId, entry) {
   return row;
 }
 
+function bookingTemplate(entry) {
+  if (entry.status === "booked" && entry.problem) return "booking-warning";
+  if (isUnsent(entry)) return "booking-unsent";
+  if (isWaiting(entry) && entry.isDelayed) return "booking-unanswered";
+  return `booking-${entry.status}`;
+}
+
 function bookingRow(entry) {
-  const hasWarning = entry.status === "booked" && entry.problem;
-  const row = rowFrom(hasWarning ? "booking-warning" : `booking-${entry.status}`, entry);
+  const row = rowFrom(bookingTemplate(entry), entry);
   row.querySelector("a.undo")?.setAttribute("href", entry.link);
   const report = row.querySelector("[data-do=report]");
   if (entry.offer) {
@@ -89,6 +95,7 @@ function warnBeforeClosing() {
 function startQueue() {
   queue.changeListeners.push(showQueue);
   onRowAction("dismiss", (entry) => queue.remove(entry));
+  onRowAction("discard", (entry) => queue.withdraw(entry));
   onRowAction("confirm", (entry) => queue.confirm(entry));
   onRowAction("report", (entry) => queue.bookAnyway(entry));
   onRowAction("add", (entry) => queue.addAsOtherShelf(entry));

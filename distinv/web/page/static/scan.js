@@ -17,15 +17,6 @@ function linesOf(form) {
   );
 }
 
-// Describes the scans that the server has not yet turned into lines.
-function unsentScans(list) {
-  const counts = new Map();
-  for (const { code } of list.steps) {
-    if (code) counts.set(code, (counts.get(code) || 0) + 1);
-  }
-  return [...counts].map(([code, count]) => `${count} × ${code}`);
-}
-
 const hasSentLines = (list) => /(^|&)quantity\./.test(list.fields);
 const hasLines = (list) => hasSentLines(list) || list.steps.some((step) => step.code);
 
@@ -37,6 +28,8 @@ function showDefault(field) {
 
 class ScanScreen {
   isSending = false;
+  // Whether the latest request for the draft got no answer.
+  hasFailed = false;
   slowTimer = null;
   // Whether the form has the draft's lines. After a reload, the server must render them first.
   isShown = true;
@@ -60,6 +53,7 @@ class ScanScreen {
 
   start() {
     this.listen();
+    this.listenToUnsentRows();
     const stored = readStored(this.storageKey);
     const givenCodes = [...this.form.querySelectorAll("#draft-lines [data-key=code]")];
     // The form has lines if the address carries a draft, for browsers without JavaScript. Otherwise
@@ -73,6 +67,7 @@ class ScanScreen {
         stored.fields = withFields(stored.fields, { location: this.form.elements.location.value });
       }
       this.restore(stored);
+      this.followList();
       if (!isFromAddress) this.draft.steps.push(...givenCodes.map((field) => ({ code: field.value })));
     }
     this.send();
@@ -115,9 +110,10 @@ class ScanScreen {
       this.send();
     });
     form.addEventListener("input", (event) => {
-      if (event.target === code) return;
+      if (event.target === code || event.target.closest("#unsent")) return;
       if (event.target.name === "location" || event.target.closest("#draft-lines")) this.withdrawOffer();
       if (event.target.name === "location") this.offerDestinations();
+      if (event.target.name === "location") byId("workplace-changed").hidden = true;
       this.readForm();
       this.save();
     });
@@ -134,6 +130,8 @@ class ScanScreen {
       if (event.persisted) reloadView();
     });
     onRowAction("edit", (entry) => {
+      if (isWaiting(entry) && !queue.withdraw(entry)) return;
+      if (entry.madeAt === undefined) queue.settleTime(entry);
       this.reopen(entry, entry.madeAt);
       this.clearNotices();
       code.focus();
@@ -143,6 +141,24 @@ class ScanScreen {
     queue.onOutcome = (entry, response) => {
       if (entry.type === "booking") this.showBookingOutcome(entry, response);
     };
+  }
+
+  listenToUnsentRows() {
+    byId("unsent").addEventListener("input", ({ target }) => {
+      const row = target.closest("li");
+      row.dataset.key = setUnsentQuantity(this.draft, row.dataset.key, target.value);
+      this.withdrawOffer();
+      this.send();
+    });
+    byId("unsent").addEventListener("click", (event) => {
+      // The second click of a double click would hit the row that has moved up.
+      if (!event.target.matches(".remove") || event.detail > 1) return;
+      removeUnsentRow(this.draft, event.target.closest("li").dataset.key);
+      this.withdrawOffer();
+      this.readForm();
+      this.code.focus({ preventScroll: true });
+      this.send();
+    });
   }
 
   // --- settings ---------------------------------------------------------------------------------
@@ -170,6 +186,7 @@ class ScanScreen {
       else field.value = values.get(field.name) || "";
       if (field.name === "location") this.offerDestinations(); // The destination is set after it.
     }
+    this.offerDestinations(); // The stored destination may be empty, or no longer on offer.
     if (values.get("arrived_at")) this.form.querySelector(".when").open = true;
   }
 
@@ -264,6 +281,15 @@ class ScanScreen {
     this.isShown = false;
   }
 
+  // Makes the location of an opened list the workplace, and says so if that is a change.
+  followList() {
+    const before = document.body.dataset.location;
+    this.followLocation();
+    const workplace = document.body.dataset.location;
+    byId("workplace-changed").hidden = workplace === before || !hasLines(this.draft);
+    byId("workplace-changed").querySelector("b").textContent = workplace;
+  }
+
   // Makes a held booking the draft, to be booked with the time `madeAt` if that is still usable. A
   // draft that has lines is held in its place.
   reopen(entry, madeAt) {
@@ -273,6 +299,7 @@ class ScanScreen {
     const isUsable = typeof madeAt === "number" && clock.now() - madeAt < Number(this.form.dataset.ageMax);
     const fields = withFields(entry.fields, entry.fixed);
     this.open({ ...entry, fields, madeAt: isUsable ? madeAt : undefined });
+    this.followList();
     this.watchedUntil = 0;
     this.save();
     queue.remove(entry);
@@ -282,7 +309,12 @@ class ScanScreen {
   book(action, key) {
     if (!hasLines(this.draft)) return;
     if (!queue.next()) queue.forgetBooked();
-    queue.add(this.toEntry(action, key));
+    const entry = this.toEntry(action, key);
+    // A booking cannot be withdrawn after an attempt, so in an outage a harmless request goes first.
+    const isOutage = !byId("offline").hidden || !byId("queued").hidden || this.hasFailed;
+    if (isOutage && !entry.steps.length) entry.steps.push({});
+    if (key) queue.add(entry); // Release 0.4.0 may have sent it.
+    else queue.addUnsent(entry);
     this.watchedUntil = clock.now() + SAME_CUSTOMER_MS;
     const kept = this.form.dataset.kept.split(" ");
     for (const field of this.settingFields()) {
@@ -291,6 +323,7 @@ class ScanScreen {
     this.form.querySelector(".when").open = false;
     this.startDraft();
     this.clearNotices();
+    byId("workplace-changed").hidden = true;
   }
 
   // Returns the draft as an entry for the queue. `key` is given only if 0.4.0 has chosen one.
@@ -320,7 +353,7 @@ class ScanScreen {
     else if (byId("location-label")) parts.push(settings.location);
     if (settings.kind !== "delivery" && settings.reference) parts.push(settings.reference);
     if (settings.arrived_at) parts.push(localTime(new Date(settings.arrived_at)));
-    const goods = [...this.draft.lines, ...unsentScans(this.draft)];
+    const goods = [...this.draft.lines, ...scanRows(this.draft).map(describeRow)];
     if (goods.length > NAMES_SHOWN) goods.splice(NAMES_SHOWN, Infinity, "…");
     return [...parts, goods.join(", ")].join(" · ");
   }
@@ -347,14 +380,15 @@ class ScanScreen {
 
   async sendNextStep() {
     const { draft } = this;
-    const sentFields = draft.fields;
+    const { fields: sentFields, steps: sentSteps } = draft;
     const { response, stepsSent } = await sendStep(this.url, draft);
+    this.hasFailed = !response;
     if (!response) {
       await pause(RETRY_MS);
       return;
     }
     // The response is out of date if the draft was booked or edited in the meantime.
-    if (draft !== this.draft || draft.fields !== sentFields) return;
+    if (draft !== this.draft || draft.fields !== sentFields || draft.steps !== sentSteps) return;
     const [step] = draft.steps.splice(0, stepsSent);
     this.showStep(step, response);
   }
@@ -364,8 +398,8 @@ class ScanScreen {
   // Shows what the draft contains beyond the form, and a warning once the server is slow.
   showProgress() {
     const { draft } = this;
-    const unshownLines = this.isShown ? [] : draft.lines;
-    byId("unsent").textContent = [...unshownLines, ...unsentScans(draft)].join(", ");
+    const unshownLines = this.isShown ? [] : lineRows(draft);
+    showUnsentRows([...scanRows(draft).reverse(), ...unshownLines]);
     byId("original-time").hidden = !draft.madeAt;
     if (draft.madeAt) byId("original-time").querySelector("b").textContent = localTime(new Date(draft.madeAt));
     const isBusy = Boolean(draft.steps.length || queue.next());
