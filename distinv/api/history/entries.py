@@ -15,7 +15,7 @@ from distinv.api.many_lists import rows_of_each
 from distinv.api.query_builders import PreparedQuery
 from distinv.api.values import ledger_entries_of
 from distinv.inventory.protocol.queries import EntryKey, FormerUnitsQuery, LedgerPage, Measure
-from distinv.model import Item, LedgerEntry, Page
+from distinv.model import MAIN, Item, LedgerEntry, Page
 
 
 def ledger_as_booked(**filters: Any) -> PreparedQuery[Page[LedgerEntry]]:
@@ -51,7 +51,11 @@ async def items_at_booking(
     `items` has the current items, and a deleted one with the version 0. A query is needed only if
     an item has changed since.
     """
-    doubtful = [entry for entry in entries if _has_changed(items[entry.sku], entry.seq)]
+    doubtful = [
+        EntryKey(entry.seq, entry.sku, entry.location, entry.delta, entry.on_hand_after)
+        for entry in entries
+        if _has_changed(items[entry.sku], entry.seq)
+    ]
     measures = iter(await _former_measures(backend, doubtful, timeout))
     former_item = cache(Item)
     booked = []
@@ -63,19 +67,24 @@ async def items_at_booking(
     return booked
 
 
+async def units_replaced_after(
+    backend: Backend, skus: Sequence[str], seq: int, timeout: Timeout
+) -> dict[str, str]:
+    """Return the unit at `seq` of each item whose unit or scale has changed since."""
+    keys = [EntryKey(seq + 1, sku, MAIN, 0, 0) for sku in skus]
+    measures = await _former_measures(backend, keys, timeout)
+    return {sku: measure[0] for sku, measure in zip(skus, measures, strict=True) if measure}
+
+
 def _has_changed(item: Item, seq: int) -> bool:
     is_deleted = not item.version
     return is_deleted or item.version >= seq
 
 
 async def _former_measures(
-    backend: Backend, entries: list[LedgerEntry], timeout: Timeout
+    backend: Backend, keys: list[EntryKey], timeout: Timeout
 ) -> list[Measure | None]:
-    """Return an element for each entry."""
-    keys = [
-        EntryKey(entry.seq, entry.sku, entry.location, entry.delta, entry.on_hand_after)
-        for entry in entries
-    ]
+    """Return an element for each key."""
     measures: list[Measure | None] = []
     for start in range(0, len(keys), paging.PAGE_ROWS):
         query = FormerUnitsQuery(tuple(keys[start : start + paging.PAGE_ROWS]))

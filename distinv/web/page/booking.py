@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
-from attrs import frozen
+from attrs import Factory, frozen
 
 from distinv.api import paging
 from distinv.api.backend import backend_of
 from distinv.api.history.names import SALE_ENTRY_KINDS
 from distinv.client.client import InventoryClient
-from distinv.model import LedgerEntry, Line, Receipt
+from distinv.model import Item, LedgerEntry, Line, Receipt
 from distinv.web.page.booked_rows import SIDE_EFFECTS, BookedRow, read_rows
 
 _PAGE_ROWS = 250
@@ -31,6 +31,8 @@ class Booking:
     """SKUs whose stock the command left unchanged, because a count included the movement."""
     rows: Sequence[BookedRow] = ()
     undo_rows: Sequence[BookedRow] = ()
+    items: Mapping[str, Item] = Factory(dict)
+    """The items in the units of the command, if `with_booked_items` has looked them up."""
 
     @property
     def notice_rows(self) -> list[BookedRow]:

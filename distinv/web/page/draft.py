@@ -19,7 +19,7 @@ from distinv.web.page.language import FormError, QuantityQuestioned
 from distinv.web.page.visit import Visit
 
 LINES_MAX = 500
-FIELDS_PER_LINE = 3
+FIELDS_PER_LINE = 4
 CODE_CHARS_MAX = 128
 _LINE_FIELD = re.compile(r"(?P<kind>sku|code)\.(?P<id>[0-9a-f]{1,8})")
 _TYPED_AMOUNT = re.compile(r"[0-9]{1,3}|[0-9]*[.,][0-9]+")
@@ -35,6 +35,8 @@ class DraftLine:
     """The quantity as it is entered, or the number of scans while the line has no item."""
     confirmed: str = ""
     """A quantity that is not questioned, because it was confirmed or results from scans."""
+    unit: str = ""
+    """The unit in which the quantity was entered. The item may have another one by now."""
     id: str = field(factory=lambda: secrets.token_hex(4))
 
     @property
@@ -55,6 +57,11 @@ class CheckedLine:
     is_questioned: bool = False
 
 
+def line_of(item: Item, quantity: str) -> DraftLine:
+    """Return a line whose quantity nobody has typed, so that it needs no confirmation."""
+    return DraftLine(item.sku, has_item=True, text=quantity, confirmed=quantity, unit=item.unit)
+
+
 def _read_lines(fields: Mapping[str, str]) -> list[DraftLine]:
     """Return the lines in a form. This is the inverse of `Draft.fields`."""
     lines = []
@@ -68,6 +75,7 @@ def _read_lines(fields: Mapping[str, str]) -> list[DraftLine]:
             has_item=found["kind"] == "sku",
             text=fields.get(f"quantity.{line_id}", "").strip(),
             confirmed=fields.get(f"confirmed.{line_id}", ""),
+            unit=fields.get(f"unit.{line_id}", ""),
             id=line_id,
         )
         lines.append(line)
@@ -95,13 +103,15 @@ class Draft:
             fields[f"{kind}.{line.id}"] = line.code
             fields[f"quantity.{line.id}"] = line.text
             fields[f"confirmed.{line.id}"] = line.confirmed
+            fields[f"unit.{line.id}"] = line.unit
         return fields
 
     def scan(self, code: str, quantity: str = "") -> bool:
         """Add a scan, and return whether there was room for it. An unknown code gets a line too."""
         skus = self._copy.scanned(code) or self._copy.scanned(code.strip())
         if len(skus) == 1 and quantity:
-            return self._put_first(DraftLine(skus[0], has_item=True, text=quantity))
+            unit = self._copy.items[skus[0]].unit
+            return self._put_first(DraftLine(skus[0], has_item=True, text=quantity, unit=unit))
         if len(skus) == 1:
             return self._add(self._copy.items[skus[0]], 1)
         code = code.strip()[:CODE_CHARS_MAX]
@@ -145,7 +155,7 @@ class Draft:
     def _add(self, item: Item, count: int) -> bool:
         """Add to an item's line. Each scan of a weighed item starts a line without a quantity."""
         if item.scale:
-            return self._put_first(DraftLine(item.sku, has_item=True))
+            return self._put_first(DraftLine(item.sku, has_item=True, unit=item.unit))
         for line in self.lines:
             if not line.has_item or line.code != item.sku:
                 continue
@@ -153,8 +163,7 @@ class Draft:
             if quantity:  # A line that needs attention is left as the visitor entered it.
                 line.text = line.confirmed = str(quantity + count)
                 return self._put_first(line)
-        text = str(count)
-        return self._put_first(DraftLine(item.sku, has_item=True, text=text, confirmed=text))
+        return self._put_first(line_of(item, str(count)))
 
     def _put_first(self, line: DraftLine) -> bool:
         """Move or add a line to the top, and return whether there was room for it."""
@@ -164,6 +173,10 @@ class Draft:
         self.lines.insert(0, line)
         return True
 
+    def has_former_unit(self, line: DraftLine) -> bool:
+        item = self._copy.items.get(line.code)
+        return item is not None and line.unit not in ("", item.unit)
+
     def check(self, line: DraftLine) -> CheckedLine:
         """Return a line's item and quantity, or the reason why the line cannot be booked."""
         _ = self._visit.language
@@ -172,6 +185,10 @@ class Draft:
             if not line.has_item and self._copy.scanned(line.code):
                 return CheckedLine(line, problem=_("Several items have this barcode. Choose one."))
             return CheckedLine(line, problem=_("No item has the code “{code}”.", code=line.code))
+        if self.has_former_unit(line):
+            cause = self._visit.unit_change(item, line.unit)
+            advice = _("Remove this line, and scan the item again.")
+            return CheckedLine(line, item, 0, f"{cause} {advice}")
         if not line.text and item.scale:
             return CheckedLine(line, item, 0, _("Enter the quantity in {unit}.", unit=item.unit))
         try:

@@ -10,10 +10,13 @@ from collections.abc import Collection, Sequence
 from datetime import datetime
 from typing import NamedTuple
 
+from attrs import evolve
+
 from distinv.api.backend import backend_of
 from distinv.api.history.entries import items_at_booking
 from distinv.model import Item, LedgerEntry
 from distinv.web.page.booked_rows import BookedRow, read_rows
+from distinv.web.page.booking import Booking
 from distinv.web.page.visit import READ_TIMEOUT_S, Visit
 
 
@@ -28,6 +31,15 @@ async def movements_of(visit: Visit, entries: Sequence[LedgerEntry]) -> list[Ent
     items = {sku: visit.item(sku) for sku in {entry.sku for entry in entries}}
     booked = await items_at_booking(backend_of(visit.client), entries, items, READ_TIMEOUT_S)
     return list(map(EntryWithUnit, entries, booked))
+
+
+async def booked_items(visit: Visit, entries: Sequence[LedgerEntry]) -> dict[str, Item]:
+    """Return the items of one command's entries by SKU, each with its last unit there."""
+    return {entry.sku: item for entry, item in await movements_of(visit, entries)}
+
+
+async def with_booked_items(visit: Visit, booking: Booking) -> Booking:
+    return evolve(booking, items=await booked_items(visit, booking.entries or ()))
 
 
 class ItemPageRow(NamedTuple):

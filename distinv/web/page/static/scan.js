@@ -103,7 +103,7 @@ class ScanScreen {
       const action = event.submitter ? event.submitter.value : "add";
       if (action.startsWith("book") && !this.hasValidHeader()) return;
       this.withdrawOffer();
-      if (code.value.trim()) this.draft.steps.push({ code: code.value });
+      if (code.value.trim()) this.draft.steps.push({ code: code.value, shownSeq: byId("shown-seq").dataset.seq });
       code.value = "";
       code.focus({ preventScroll: action !== "add" });
       if (action !== "add") this.press(action);
