@@ -186,8 +186,8 @@ class Draft:
                 return CheckedLine(line, problem=_("Several items have this barcode. Choose one."))
             return CheckedLine(line, problem=_("No item has the code “{code}”.", code=line.code))
         if self.has_former_unit(line):
-            cause = self._visit.unit_change(item, line.unit)
-            advice = _("Remove this line, and scan the item again.")
+            cause = _.unit_change(item, line.unit)
+            advice = _("Scan the item again, and remove this line.")
             return CheckedLine(line, item, 0, f"{cause} {advice}")
         if not line.text and item.scale:
             return CheckedLine(line, item, 0, _("Enter the quantity in {unit}.", unit=item.unit))

@@ -68,6 +68,24 @@ class Language:
         text = text.translate(str.maketrans(".,-", f"{self.decimal}{self.thousands}−"))
         return text if unit in ("each", "") else f"{text}\xa0{unit}"
 
+    def unit_name(self, unit: str) -> str:
+        return self("pieces") if unit == "each" else unit
+
+    def unit_change(self, item: Item, former_unit: str) -> str:
+        """Return the sentence that says that an item has another unit now."""
+        return self(
+            "The unit of {name} has changed from {old} to {new}.",
+            name=item.name or item.sku,
+            old=self.unit_name(former_unit),
+            new=self.unit_name(item.unit),
+        )
+
+    def irreversible_unit_change(self) -> str:
+        """Return why goods that were booked in another unit or scale cannot be taken back."""
+        cause = self("Not booked: an item’s unit or decimal places have changed since.")
+        advice = self("Correct the stock on the item’s page instead.")
+        return f"{cause} {advice}"
+
     def entry(self, quantity: int, item: Item) -> str:
         """Format a quantity as the text of an input field."""
         return format(item.from_units(quantity).normalize(), "f").replace(".", self.decimal)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from starlette.responses import Response
 
 from distinv.errors import DistinvError
+from distinv.web.page import deleting
 from distinv.web.page.language import FormError
 from distinv.web.page.visit import PageRoute, Visit
 
@@ -18,7 +19,7 @@ def routes() -> list[PageRoute]:
 
 async def _show(visit: Visit) -> Response:
     visit.stop_if_unchanged(visit.stock.copy.locations)
-    return visit.render("locations")
+    return visit.render("locations", unused=deleting.unused_locations(visit))
 
 
 async def _create(visit: Visit) -> Response:

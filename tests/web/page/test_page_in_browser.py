@@ -238,7 +238,7 @@ def test_scanned_lines_survive_a_reload_a_lost_response_and_a_crash(shop, screen
     keyboard.type("4006381333931\n")  # This scan belongs to the next booking.
     expect(screen.locator("#booked")).to_contain_text("Booked: 2 items.")
     expect(screen.locator("#draft-lines li")).to_have_count(1)
-    expect(screen.get_by_label("Delivery note")).to_have_value("DN-7")
+    expect(screen.get_by_label("Delivery note")).to_have_value("")
     assert bookings == [bookings[0], bookings[0].replace("is_delayed=", "is_delayed=yes")]
     assert [entry.delta for entry in shop.client.ledger(reference="DN-7")] == [10, 10]
     screen.unroute_all(behavior="wait")
@@ -291,8 +291,8 @@ def test_duplicated_tab_does_not_book_the_queue_again(shop, screen):
     screen.context.route(
         "**/ui/scan*", lambda r: r.abort() if r.request.post_data else r.continue_()
     )
-    screen.get_by_label("Delivery note").fill("DN-TWINS")
     for _ in range(2):
+        screen.get_by_label("Delivery note").fill("DN-TWINS")
         screen.keyboard.type("\nMUG\n")
         screen.get_by_role("button", name="Book the delivery").click()
     with screen.expect_popup() as opened:

@@ -175,7 +175,7 @@ async def test_unit_changes_together_with_the_reorder_point(shop):
     path = "/ui/edit-item?sku=FLOUR"
     await shop.client.set_thresholds("FLOUR", reorder_point=2000)
     form = fields(await shop.text(path))
-    await shop.post(path, **form | {"unit": "bag", "scale": "0"})
+    await shop.post(path, **form | {"unit": "bag", "scale": "0", "confirmed": "2"})
     assert [low.reorder_point for low in await shop.client.list_low_stock()] == [2]
     assert b"(Unit: bag)" in (await shop.post(path, **form | {"reorder_point": "50"})).body
     await shop.post(path, **fields(await shop.text(path)) | {"reorder_point": ""})

@@ -16,6 +16,25 @@ byId("item")?.addEventListener("keydown", (event) => {
   }
 });
 
+// Proposes decimal places for a unit such as kg, until the person types their own.
+function proposeDecimals(form) {
+  const { unit, scale, proposed_for: proposedFor } = form.elements;
+  const scales = new Map(Object.entries(JSON.parse(proposedFor.dataset.scales)));
+  let isChosen = scale.value !== "0" || scale.type === "hidden" || Boolean(proposedFor.value);
+  form.addEventListener("input", ({ target }) => {
+    if (target === scale) isChosen = true;
+    if (target !== unit && !target.name.startsWith("part.")) return;
+    const name = unit.value.trim();
+    proposedFor.value = name;
+    if (isChosen) return;
+    const isKit = [...form.querySelectorAll("[name^='part.']")].some((field) => field.value);
+    const needsProposal = !isKit && name !== form.elements.was_unit.value;
+    scale.value = (needsProposal && scales.get(name.toLowerCase())) || "0";
+  });
+}
+
+if (byId("item")) proposeDecimals(byId("item"));
+
 // Keeps an empty row at the end of the parts. A row's name and unit belong to its former code.
 byId("part-rows")?.addEventListener("input", ({ currentTarget: rows, target }) => {
   if (target.name.startsWith("part.")) {
