@@ -398,19 +398,23 @@ class ScanScreen {
   // Shows what the draft contains beyond the form, and a warning once the server is slow.
   showProgress() {
     const { draft } = this;
-    const unshownLines = this.isShown ? [] : lineRows(draft);
-    showUnsentRows([...scanRows(draft).reverse(), ...unshownLines]);
     byId("original-time").hidden = !draft.madeAt;
     if (draft.madeAt) byId("original-time").querySelector("b").textContent = localTime(new Date(draft.madeAt));
     const isBusy = Boolean(draft.steps.length || queue.next());
     this.form.setAttribute("aria-busy", isBusy);
     if (isBusy) {
-      this.slowTimer ??= setTimeout(() => (byId("queued").hidden = false), SLOW_MS);
+      this.slowTimer ??= setTimeout(() => {
+        byId("queued").hidden = false;
+        this.showProgress();
+      }, SLOW_MS);
     } else {
       clearTimeout(this.slowTimer);
       this.slowTimer = null;
       byId("queued").hidden = true;
     }
+    const unshownLines = this.isShown ? [] : lineRows(draft);
+    const isSlow = !byId("queued").hidden;
+    showUnsentRows(isSlow ? [...scanRows(draft).reverse(), ...unshownLines] : []);
   }
 
   // Shows the response to a step, and beeps if the step has caused a problem.
