@@ -61,12 +61,17 @@ async def _is_item_used(visit: Visit, item: Item) -> bool:
     for part in item.components:  # The ledger names only the parts of a kit.
         if (await client.ledger(sku=part, since=item.version, limit=1)).items:
             return True
-    async for count in client.iter_counts():
+    return await open_stocktake_with(visit, item.sku) is not None
+
+
+async def open_stocktake_with(visit: Visit, sku: str) -> int | None:
+    """Return the id of an open stocktake that has counted an item."""
+    async for count in visit.client.iter_counts():
         if count.state == "open":
-            lines = (await client.get_count(count.id)).lines
-            if any(line.sku == item.sku for line in lines):
-                return True
-    return False
+            lines = (await visit.client.get_count(count.id)).lines
+            if any(line.sku == sku for line in lines):
+                return count.id
+    return None
 
 
 async def _delete_location(visit: Visit) -> Response:

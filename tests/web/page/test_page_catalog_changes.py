@@ -58,6 +58,16 @@ async def test_new_unit_asks_about_the_reorder_point(shop, answer, point):
     assert await shop.client.get_reorder_point("TEA") == point
 
 
+async def test_decimals_cannot_change_under_a_counted_line(shop):
+    await change(shop, calls.put_item("TEA", unit="kg"))
+    await shop.client.record_count((await shop.client.open_count()).id, {"TEA": 5})
+    refused = await send(shop, await visit(shop, EDIT), scale="3")
+    assert "stocktake 1 has counted this item" in refused.text
+    await submit(shop, "/ui/stocktake?id=1&sku=TEA", action="remove", difference=5)
+    await send(shop, refused)
+    assert (await shop.client.get_item("TEA")).scale == 3
+
+
 async def test_new_decimals_keep_the_reorder_point(shop):
     await change(shop, calls.put_item("TEA", unit="kg"), calls.set_reorder_point("TEA", 5))
     await send(shop, await visit(shop, EDIT), scale="3")
