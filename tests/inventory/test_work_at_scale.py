@@ -142,6 +142,7 @@ def operation_cases(shop: PreparedStore) -> dict[str, BaseOperation]:
         "record count late": c.RecordCount(count, counted, late),
         "add to count": c.AddToCount(count, mug),
         "remove from count": c.RemoveFromCount(count, ("MUG",)),
+        "subtract from count": c.SubtractFromCount(count, ("MUG",), 1),
         "apply count": c.ApplyCount(count),
         "apply count and release": c.ApplyCount(shop.short_count, release_held=True),
         "apply count with sides": c.ApplyCountWithSides(count, True, None, ("MUG",), ()),

@@ -78,7 +78,7 @@ SHEETS = [
     Sheet(c.SetOnHand, by_execute(SETTING), uses_time=True),
     Sheet(c.SetOnHand, by_execute(SETTING, late="apply"), uses_time=True),
 ]
-DISCARDING = {c.RemoveFromCount, c.DiscardCount}
+DISCARDING = {c.RemoveFromCount, c.SubtractFromCount, c.DiscardCount}
 """These only throw counts away, which has the same effect at any time."""
 
 every_sheet = pytest.mark.parametrize("sheet", SHEETS, ids=lambda sheet: sheet.operation.__name__)

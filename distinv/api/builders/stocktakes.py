@@ -90,13 +90,19 @@ def record_count(
 
 
 def remove_from_count(
-    count: int | Count, skus: Sequence[str], **options: Unpack[CommandOptions]
+    count: int | Count,
+    skus: Sequence[str],
+    *,
+    quantity: int | None = None,
+    **options: Unpack[CommandOptions],
 ) -> Call[Receipt]:
     """Remove lines from an open stocktake, so that applying it leaves their SKUs unchanged.
 
     Args:
         count: The stocktake or its id.
         skus: SKUs of the lines.
+        quantity: Take only this many units off each line, to undo a scan. A line keeps its time,
+            and is removed only if no unit remains. Requires servers of 2.0.
         **options: See `CommandOptions`.
 
     Raises:
@@ -104,7 +110,10 @@ def remove_from_count(
         UnknownCount: The stocktake does not exist.
         AlreadyExists: The stocktake has already been applied or discarded.
     """
-    operation = commands.RemoveFromCount(id_of(count), names_of("skus", skus), metadata_of(options))
+    number, names, about = id_of(count), names_of("skus", skus), metadata_of(options)
+    operation: commands.Operation = commands.RemoveFromCount(number, names, about)
+    if quantity is not None:
+        operation = commands.SubtractFromCount(number, names, exact_int(quantity), about)
     return call_of(operation, options, receipt_of)
 
 

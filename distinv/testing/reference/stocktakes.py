@@ -197,16 +197,28 @@ def _draw_removal(draw: Draw, state: State) -> Row:
     count = draw.id(state.counts)
     stocktake = state.counts.get(count, {"lines": []})
     likely_skus = [line["sku"] for line in stocktake["lines"]] * 3
-    return {"count": count, "skus": [draw.one(*likely_skus, draw.sku()) for _ in range(2)]}
+    skus = [draw.one(*likely_skus, draw.sku()) for _ in range(2)]
+    return {"count": count, "skus": skus} | draw.one({}, {"quantity": 2})
 
 
 @command(_draw_removal, after="record_count")
-def remove_from_count(state: State, count: int, skus: Sequence[str]) -> None:
+def remove_from_count(
+    state: State, count: int, skus: Sequence[str], quantity: int | None = None
+) -> None:
     stocktake = _open_stocktake(state, count)
     lines = {line["sku"]: line for line in stocktake["lines"]}
-    removed = [find(lines, sku, "not_found") for sku in sorted(set(skus))]
-    kept = [line for sku, line in lines.items() if sku not in skus]
-    put_count(state, stocktake | {"lines": kept}, reported=removed)
+    removed = []
+    lowered = []
+    for sku in sorted(set(skus)):
+        line = find(lines, sku, "not_found")
+        if quantity is not None and line["counted"] > quantity:
+            less = {"counted": line["counted"] - quantity, "variance": line["variance"] - quantity}
+            lowered.append(line | less)
+        else:
+            removed.append(lines.pop(sku))
+    put_count(state, stocktake | {"lines": list(lines.values())}, reported=removed)
+    if lowered:
+        put_lines(state, state.counts[count], lowered)
 
 
 def _draw_application(draw: Draw, state: State) -> Row:

@@ -16,7 +16,11 @@ ALWAYS = {
     "/reverse/{seq}": ONE,
     "/execute": {"ops": [{"op": "ship"} | ONE]},
 }
-SOMETIMES = {"/reservations/{id}/release": ONE, "/counts/{id}/record": ONE | {"add": True}}
+SOMETIMES = {
+    "/reservations/{id}/release": ONE,
+    "/counts/{id}/record": ONE | {"add": True},
+    "/counts/{id}/remove": {"skus": ["MUG"], "quantity": 1},
+}
 
 
 @pytest.fixture

@@ -96,6 +96,26 @@ class RemoveFromCount(BaseOperation, frozen=True, tag=31):
 
 
 @operation(
+    since=10, right="count", kind=Kind.REMOVE_FROM_COUNT, reason=None, across=Across.REJECTED
+)
+class SubtractFromCount(BaseOperation, frozen=True, tag=39):
+    """Lower some lines by `quantity`. A line keeps its times, and is removed with its last unit."""
+
+    count: int
+    skus: tuple[str, ...]
+    quantity: int
+    about: Metadata = NO_METADATA
+
+    def check(self, limits: Limits) -> None:
+        check_number(Reason.COUNT_NUMBER, self.count)
+        lines = tuple([LineRow(sku, self.quantity) for sku in self.skus])
+        check_lines(lines, limits, check_quantity)
+
+    def touches(self) -> Sequence[Target]:
+        return [OfStocktake(self.count)]
+
+
+@operation(
     since=1,
     right="count",
     kind=Kind.APPLY_COUNT,
