@@ -401,11 +401,11 @@ async def test_stray_scan_is_taken_back_once_and_keeps_later_sales(shop):
     await shop.client.record_count(await shop.client.open_count(), {"MUG": 6})
     await shop.client.ship({"MUG": 2})
     for _ in range(2):
-        assert (await shop.post(line, action="take-back", difference=1)).status == 303
+        assert (await shop.post(line, action="take-back", difference=1, key="k")).status == 303
     assert await counted(shop) == {"MUG": 0}
     assert b"has changed" in (await shop.post(line, action="remove", difference=1)).body
     removed = await shop.post(line, action="remove", difference=0)
-    assert "Line removed: 3 × Blue mug (MUG)." in await shop.text(removed.headers["location"])
+    assert "Line removed: 5 × Blue mug (MUG)." in await shop.text(removed.headers["location"])
     assert await counted(shop) == {}
     await shop.post(COUNT, code="MUG")
     await shop.post(line, action="take-back", difference=-2)

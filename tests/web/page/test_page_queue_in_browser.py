@@ -126,10 +126,10 @@ def test_queued_scans_never_add_to_a_newer_total_silently(shop):
     colleague.settle()
     phone.responses_to_lose = 1
     phone.reconnect()
-    assert lines(shop) == {"MUG": (10, 10), "CUP": (8, 10), "JUG": (3, 10)}
-    phone.press("Another shelf: add my scans")
+    assert lines(shop) == {"MUG": (10, 10), "CUP": (8, 10), "JUG": (1, 10)}
+    phone.page.locator("#refused > div", has_text="CUP").get_by_text("Another shelf").first.click()
     phone.settle()
-    assert lines(shop)["CUP"] == (10, 10)
+    assert lines(shop) == {"MUG": (10, 10), "CUP": (10, 10), "JUG": (3, 10)}
     (warning,) = phone.refusals()
     assert "MUG add to a newer count" in warning
 

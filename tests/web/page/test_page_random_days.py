@@ -23,6 +23,7 @@ DAYS = int(os.environ.get("DISTINV_PAGE_DAYS", "3"))
 EVENTS_PER_DAY = 12
 SKUS = ("MUG", "CUP")
 OTHER_LOCATION = {"main": "back", "back": "main"}
+RECOUNT = "A recount: replace the count"
 JUSTIFIED_REFUSALS = (
     "was counted again",
     "is superseded",
@@ -76,6 +77,13 @@ class Day:
         for phone in self.phones:
             if phone.is_connected and self.is_cluster_up:
                 phone.settle()
+                self.answer_questions(phone)
+
+    def answer_questions(self, phone):
+        """Say that a count is a recount. This shop keeps each item on a single shelf."""
+        while RECOUNT in phone.read("#refused button"):
+            phone.press(RECOUNT)
+            phone.settle()
 
     def go(self, phone, path):
         """Open a screen, and return whether that was possible."""

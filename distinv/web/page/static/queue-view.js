@@ -3,16 +3,20 @@
 
 const isWaiting = (entry) => entry.status === "waiting";
 const isHeld = (entry) => entry.status === "held";
+const isOpenQuestion = (entry) => isHeld(entry) && entry.isQuestion;
 
 function showQueue() {
   const counts = queue.own("count");
   const waitingCounts = counts.filter(isWaiting);
-  const refusedCounts = counts.filter(isHeld);
+  // Only the oldest question is shown, because its answer may settle the others.
+  const laterQuestions = counts.filter(isOpenQuestion).slice(1);
+  const refusedCounts = counts.filter((entry) => isHeld(entry) && !laterQuestions.includes(entry));
   const foreign = queue.entries.filter((entry) => entry.owner !== OWNER && entry.status !== "booked");
   showRows(byId("bookings"), queue.own("booking").map(bookingRow));
   showRows(byId("refused"), refusedCounts.reverse().map(refusedCountRow));
-  byId("dismiss-all").hidden = refusedCounts.length < 2;
+  byId("dismiss-all").hidden = refusedCounts.filter((entry) => !entry.isQuestion).length < 2;
   showNumber(byId("waiting"), waitingCounts.length);
+  showNumber(byId("unanswered"), laterQuestions.length);
   showNumber(byId("foreign"), foreign.length);
 }
 
@@ -64,17 +68,21 @@ function refusedCountRow(entry) {
   const confirm = row.querySelector("[data-do=confirm]");
   if (entry.question) confirm.textContent = entry.question.answer;
   else confirm.remove();
-  if (!entry.mayBeOtherShelf) row.querySelector("[data-do=add]").remove();
+  const blank = row.querySelector("[data-do=choose]");
+  const buttons = (entry.choices || []).map(({ label }, index) =>
+    Object.assign(blank.cloneNode(), { textContent: label, value: index }),
+  );
+  blank.replaceWith(...buttons);
   return row;
 }
 
-// Calls `handle` with a row's entry when its control with this `data-do` is pressed.
+// Calls `handle` with a row's entry and its control with this `data-do`, when that is pressed.
 function onRowAction(action, handle) {
   byId("queue").addEventListener("click", (event) => {
     // The second click of a double click would hit the row that has moved up.
     if (event.target.dataset.do !== action || event.detail > 1) return;
     const { key } = event.target.closest("[data-key]").dataset;
-    handle(queue.entries.find((entry) => entry.id === key));
+    handle(queue.entries.find((entry) => entry.id === key), event.target);
   });
 }
 
@@ -88,7 +96,8 @@ function warnBeforeClosing() {
   });
   addEventListener("beforeunload", (event) => {
     const survives = isChangingView && queue.isStored;
-    if (queue.entries.some(isWaiting) && !survives) event.preventDefault();
+    const hasUnsaved = queue.entries.some((entry) => isWaiting(entry) || isOpenQuestion(entry));
+    if (hasUnsaved && !survives) event.preventDefault();
   });
 }
 
@@ -98,9 +107,9 @@ function startQueue() {
   onRowAction("discard", (entry) => queue.withdraw(entry));
   onRowAction("confirm", (entry) => queue.confirm(entry));
   onRowAction("report", (entry) => queue.bookAnyway(entry));
-  onRowAction("add", (entry) => queue.addAsOtherShelf(entry));
+  onRowAction("choose", (entry, button) => queue.choose(entry, entry.choices[button.value]));
   byId("dismiss-all").firstElementChild.addEventListener("click", () => {
-    queue.remove(...queue.own("count").filter(isHeld));
+    queue.remove(...queue.own("count").filter((entry) => isHeld(entry) && !entry.isQuestion));
   });
   warnBeforeClosing();
   queue.restore();

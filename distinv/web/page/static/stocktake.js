@@ -3,6 +3,11 @@
 
 const STOCKTAKE_ID = byId("summary").dataset.id;
 
+// Few totals have this many digits, but most codes do. The server asks about a shorter, known code.
+const CODE_DIGITS = /\d{5}$/;
+const LONG_CODE_DIGITS = /\d{7}/;
+const NOT_IN_A_NUMBER = /[^\d\s.,]/;
+
 const isForThisStocktake = (entry) => entry.stocktake === STOCKTAKE_ID;
 
 // Returns the time in the field with the browser's UTC offset on that day, or "" for now. Without
@@ -15,10 +20,19 @@ function typedTime(field) {
 
 const withTime = (address, time) => withParameter(address, "at", time);
 
+// Stores the time for the next visit; see counting_device.py.
+function rememberTime(field, time) {
+  const { cookie, cookieAge } = field.dataset;
+  const attributes = `Path=${document.body.dataset.root}; Max-Age=${time ? cookieAge : 0}; SameSite=Lax`;
+  document.cookie = `${cookie}=${encodeURIComponent(time)}; ${attributes}`;
+}
+
 // Shows the typed time, and puts it into every address so that a reload or a link keeps it.
 function useTypedTime(field) {
   const time = typedTime(field);
+  rememberTime(field, time);
   const shown = byId("count-time");
+  shown.classList.toggle("warn", Boolean(time));
   if (time) {
     const element = document.createElement("time");
     element.dateTime = time.replace(/(T\d\d:\d\d)(?!:)/, "$1:00");
@@ -60,7 +74,7 @@ function queueCount(form, address, fields, label) {
 }
 
 function submitCount(form, button) {
-  const { at, code, total, confirmed } = form.elements;
+  const { at, code, total, confirmed, again } = form.elements;
   if (button?.value === "time") {
     useTypedTime(at);
   } else if (button?.value === "none") {
@@ -68,11 +82,38 @@ function submitCount(form, button) {
   } else if (code.value.trim()) {
     const fields = { action: "scan", code: code.value, total: total.value };
     if (confirmed?.checked) fields.confirmed = confirmed.value;
+    if (again) {
+      // Only the first scan of a recount replaces the line, even if the view is reloaded.
+      fields.again = again.value;
+      again.remove();
+      history.replaceState(null, "", withParameter(location.href, "again", ""));
+    }
     queueCount(form, form.getAttribute("action"), fields, `${total.value || 1} × ${code.value}`);
     code.value = "";
     total.value = "";
   }
   code.focus({ preventScroll: button?.value === "none" });
+}
+
+// Enter leads from the total to the code, unless a scanner has typed into the wrong field.
+function acceptTotal(total, code) {
+  let typedAt = []; // The time at which each character of the field arrived.
+  total.addEventListener("input", (event) => {
+    typedAt = Array.from(total.value, (_, index) => typedAt[index] ?? event.timeStamp);
+  });
+  total.addEventListener("keydown", (event) => {
+    if (event.key !== "Enter") return;
+    const digits = total.value.match(CODE_DIGITS)?.[0].length;
+    const isBurst = digits && event.timeStamp - typedAt.at(-digits) < digits * SCANNER_KEY_MS;
+    typedAt = [];
+    if (code.value) return;
+    event.preventDefault();
+    if (isBurst || LONG_CODE_DIGITS.test(total.value) || NOT_IN_A_NUMBER.test(total.value)) {
+      refuse(total.value, total.dataset.misplaced);
+      total.value = "";
+    }
+    code.focus();
+  });
 }
 
 function acceptCounts(form) {
@@ -84,14 +125,7 @@ function acceptCounts(form) {
     submitCount(form, event.submitter);
   });
   at.addEventListener("input", () => useTypedTime(at));
-  // A scan into the total field looks like a typed number, so Enter alone never submits there.
-  total.addEventListener("keydown", (event) => {
-    if (event.key !== "Enter" || code.value) return;
-    event.preventDefault();
-    refuse(total.value, total.dataset.misplaced);
-    total.value = "";
-    code.focus();
-  });
+  acceptTotal(total, code);
   onScanInto(at, () => refuse("", at.dataset.misplaced));
   // A code that has just been assigned to an item is counted with Enter, or replaced by a scan.
   code.select();
@@ -100,7 +134,8 @@ function acceptCounts(form) {
 
 // These buttons act on the lines as the server has them, so they must not overtake waiting scans.
 function disableButtonsWhileWaiting() {
-  const hasWaitingScans = queue.own("count").filter(isForThisStocktake).some(isWaiting);
+  const counts = queue.own("count").filter(isForThisStocktake);
+  const hasWaitingScans = counts.some(isWaiting) || counts.some(isOpenQuestion);
   for (const button of document.querySelectorAll(":is(#finish, #last, #review, #lines) form button")) {
     button.disabled = hasWaitingScans;
   }

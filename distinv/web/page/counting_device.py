@@ -1,0 +1,62 @@
+"""The cookies in which a browser remembers its part in a stocktake. They work without JavaScript.
+
+A browser can have thousands of scanned items, which no cookie could hold. It therefore only keeps a
+random id, and each of its counts has that id as its note.
+"""
+
+from __future__ import annotations
+
+import secrets
+from typing import Literal, TypeAlias
+from urllib.parse import quote, unquote
+
+from starlette.responses import Response
+
+from distinv.web.page.visit import Visit
+
+_ID_COOKIE = "distinv-device"
+_ID_CHARS = 16
+_DAY_S = 24 * 3600
+_ID_AGE_S = 365 * _DAY_S
+SETTING_AGE_S = 60 * _DAY_S
+"""Each stocktake has its own cookies, which must expire before they fill a request's headers."""
+
+Setting: TypeAlias = Literal["time", "answer"]
+"""The typed time of the count, and the answer to "another shelf, or a recount?"."""
+
+
+def note(visit: Visit) -> str:
+    """Return the note that marks this device's counts, or "" if it keeps no cookies."""
+    device = visit.request.cookies.get(_ID_COOKIE, "")
+    if len(device) == _ID_CHARS and device.isalnum():
+        return f"device {device}"
+    return ""
+
+
+def identify(visit: Visit, response: Response) -> None:
+    """Give the device an id, unless it has one."""
+    if not note(visit):
+        visit.set_cookie(response, _ID_COOKIE, secrets.token_hex(_ID_CHARS // 2), _ID_AGE_S)
+
+
+def cookie_name(visit: Visit, setting: Setting) -> str:
+    """Name a setting's cookie. Two clusters on one host share cookies, and stocktake numbers."""
+    return f"distinv-{setting}-{visit.stock.copy.cluster:x}-{visit.number('id')}"
+
+
+def recall(visit: Visit, setting: Setting) -> str:
+    """Return the device's setting for the stocktake in the address, or ""."""
+    return unquote(visit.request.cookies.get(cookie_name(visit, setting), ""))
+
+
+def remember(visit: Visit, response: Response, setting: Setting, value: str) -> None:
+    """Store a setting, or forget it if `value` is empty."""
+    if value == recall(visit, setting):
+        return
+    visit.set_cookie(
+        response,
+        cookie_name(visit, setting),
+        quote(value, safe=""),
+        SETTING_AGE_S if value else 0,
+        is_for_scripts=setting == "time",  # `static/stocktake.js` stores a time as it is typed.
+    )

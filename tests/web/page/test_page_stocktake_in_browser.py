@@ -1,0 +1,204 @@
+"""A stocktake on several phones. `DISTINV_SCREENSHOTS` names a folder for pictures."""
+
+from __future__ import annotations
+
+import os
+from datetime import UTC, datetime, timedelta
+
+import pytest
+from playwright.sync_api import expect
+from support.web.browser_shop import IN_BROWSER, SCREEN, chromium, open_shop
+
+pytestmark = IN_BROWSER
+expect.set_options(timeout=30_000)
+
+COUNT = "/ui/stocktake?id=1"
+QUESTION = "another shelf, or a recount"
+RECOUNT = "A recount: replace the count"
+
+
+def hours_ago(hours):
+    return datetime.now(UTC) - timedelta(hours=hours)
+
+
+@pytest.fixture(scope="module")
+def browser():
+    with chromium() as launched:
+        yield launched
+
+
+@pytest.fixture
+def shop(browser):
+    with open_shop(browser) as opened:
+        opened.stock_up({"MUG": 20, "CLOCK": 3, "SPOON": 100}, occurred_at=hours_ago(24))
+        opened.client.open_count()
+        yield opened
+
+
+def counted(shop):
+    return {line.sku: line.counted for line in shop.client.get_count(1).lines}
+
+
+def look(phone, name):
+    phone.page.set_viewport_size(SCREEN)
+    if folder := os.environ.get("DISTINV_SCREENSHOTS"):
+        phone.page.screenshot(path=f"{folder}/stocktake-{name}.png")
+    assert phone.page.evaluate("document.documentElement.scrollWidth <= innerWidth")
+
+
+def answer(phone, button):
+    phone.settle()
+    (question,) = phone.refusals()
+    assert QUESTION in question
+    phone.press(button)
+    phone.settle()
+    assert phone.refusals() == []
+
+
+def set_time(phone, text):
+    phone.page.get_by_text("Time of the count:").click()
+    phone.page.get_by_label("Counted at").fill(text)
+
+
+def test_time_of_the_count_stays_with_the_stocktake_and_the_device(shop):
+    shop.client.purchase({"SPOON": 10}, occurred_at=hours_ago(1))
+    time = f"{hours_ago(2):%Y-%m-%dT%H:%M}"
+    phone = shop.phone(COUNT)
+    set_time(phone, time)
+    assert shop.phone(COUNT).read("#count-time") == ["now"]
+    phone.open(f"/ui/stocktake?id={shop.client.open_count().id}")
+    assert phone.read("#count-time") == ["now"]
+    phone.open(COUNT)
+    phone.count_total("SPOON", 97)
+    expect(phone.page.locator("#lines time")).to_have_attribute("datetime", f"{time}:00+00:00")
+    look(phone, "time")
+    set_time(phone, "")
+    phone.open(COUNT)
+    assert phone.read("#count-time") == ["now"]
+    shop.client.apply_count(1)
+    assert shop.client.available("SPOON") == 87
+
+
+def test_total_of_another_shelf_is_added_after_one_question(shop):
+    first, second = shop.phone(COUNT), shop.phone(COUNT)
+    first.scan(*["MUG"] * 12, "SPOON")
+    first.settle()
+    second.count_total("MUG", 8)
+    second.settle()
+    look(second, "total-question")
+    expect(second.page.get_by_role("button", name="Review the differences")).to_be_disabled()
+    second.responses_to_lose = 1
+    answer(second, "Another shelf: add my total")
+    second.page.reload()
+    second.count_total("SPOON", 99)
+    second.settle()
+    assert counted(shop) == {"MUG": 20, "SPOON": 100}
+    expect(second.page.locator("#answer")).to_contain_text("add to those of others")
+    look(second, "total-added")
+    first.count_total("MUG", 19)  # This would silently drop the other shelf.
+    answer(first, RECOUNT)
+    assert counted(shop)["MUG"] == 19
+
+
+@pytest.mark.parametrize("is_offline", [False, True])
+def test_scans_of_a_recount_replace_the_count_after_one_question(shop, is_offline):
+    first, second = shop.phone(COUNT), shop.phone(COUNT)
+    first.scan("CLOCK", "CLOCK", "CLOCK", "MUG", "MUG", "MUG")
+    first.settle()
+    second.is_connected = not is_offline
+    second.scan("CLOCK", "CLOCK", "MUG", "CLOCK", "MUG")
+    shop.skip(30)
+    second.reconnect()
+    look(second, "scan-question")
+    second.responses_to_lose = 2
+    answer(second, RECOUNT)
+    assert counted(shop) == {"CLOCK": 3, "MUG": 2}
+    second.count_total("MUG", 5)
+    expect(second.page.locator("#last")).to_contain_text("replaced the earlier count of 2")
+
+
+@pytest.mark.parametrize("total", [46, 1200])
+def test_enter_after_a_total_leads_to_the_code(shop, total):
+    phone = shop.phone(COUNT)
+    phone.page.get_by_label("Total (optional)").click()
+    phone.page.keyboard.type(f"{total}\nMUG\n")
+    expect(phone.page.locator("#lines tbody tr")).to_have_count(1)
+    look(phone, f"enter-{total}")
+    assert (counted(shop), phone.refusals()) == ({"MUG": total}, [])
+
+
+def test_second_person_who_presses_one_less_is_told_that_the_line_has_changed(shop):
+    shop.client.record_count(1, {"MUG": 22})
+    first, second = shop.phone(COUNT), shop.phone(COUNT)
+    second.page.get_by_label("Live updates").uncheck()
+    first.page.get_by_role("button", name="One less").click()
+    expect(first.page.locator("#last b")).to_have_text("21")
+    second.page.get_by_role("button", name="One less").click()
+    expect(second.page.locator("#problem")).to_contain_text("The line has changed")
+    look(second, "one-less")
+    second.page.get_by_role("button", name="One less").click()
+    expect(second.page.locator("#last b")).to_have_text("20")
+
+
+def test_stocktake_that_a_colleague_books_loses_its_forms_and_shows_its_undo(shop):
+    shop.client.record_count(1, {"MUG": 19})
+    counter = shop.phone(COUNT)
+    reviewer, colleague = shop.phone(f"{COUNT}&show=review"), shop.phone(f"{COUNT}&show=review")
+    colleague.press("Book the differences")
+    for phone in counter, reviewer:
+        expect(phone.page.locator("main form")).to_have_count(0)
+    colleague.page.get_by_role("button", name="Undo").click()
+    expect(colleague.page.locator("#summary .badge")).to_have_text("Undone")
+    colleague.open("/ui/stocktakes")
+    assert colleague.read("#counts .badge") == ["Undone"]
+
+
+def test_item_that_sold_more_than_was_counted_is_counted_again_now(shop):
+    shop.client.record_count(1, {"MUG": 4}, occurred_at=hours_ago(2))
+    shop.client.purchase({"MUG": 5})
+    phone = shop.phone(COUNT)
+    set_time(phone, f"{hours_ago(2):%Y-%m-%dT%H:%M}")
+    phone.open(f"{COUNT}&show=review")
+    phone.press("Book the differences")
+    expect(phone.page.locator("#problem")).to_contain_text("more was sold or removed than was")
+    look(phone, "more-sold")
+    phone.page.get_by_role("link", name="Count MUG again").click()
+    expect(phone.page.locator("[name=code]")).to_be_focused()
+    phone.page.wait_for_load_state()
+    phone.scan("MUG", "MUG")
+    phone.settle()
+    phone.page.reload()
+    phone.scan("MUG")
+    phone.settle()
+    shop.client.apply_count(1)
+    assert shop.client.available("MUG") == 3
+
+
+def test_stocktake_says_what_stock_says_while_the_servers_are_down(shop):
+    counter, watcher = shop.phone(COUNT), shop.phone("/")
+    shop.cluster.cut(*shop.cluster.servers)
+    for phone in counter, watcher:
+        expect(phone.page.locator("#unavailable")).to_be_visible()
+        expect(phone.page.locator("#offline")).to_be_hidden()
+    look(counter, "outage")
+    shop.cluster.heal()
+    expect(counter.page.locator("#health p")).to_have_count(0)
+
+
+def test_code_in_another_case_is_counted_once_it_is_confirmed(shop):
+    phone = shop.phone(COUNT)
+    phone.scan("mug", "mug")
+    phone.settle()
+    phone.press("Count MUG")
+    phone.settle()
+    assert (counted(shop), phone.refusals()) == ({"MUG": 2}, [])
+
+
+@pytest.mark.parametrize("language", ["en", "de"])
+def test_field_not_counted_since_is_not_cut_off(shop, language):
+    phone = shop.phone(f"{COUNT}&show=uncounted&since=2020-12-28T22:58&lang={language}")
+    look(phone, f"since-{language}")
+    field = phone.page.locator("#since [type=datetime-local]")
+    width = field.evaluate("field => field.offsetWidth")
+    needed = field.evaluate("field => (field.style.width = 'max-content', field.offsetWidth)")
+    assert needed <= width
