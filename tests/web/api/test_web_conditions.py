@@ -41,12 +41,12 @@ async def test_no_route_ignores_a_failing_precondition(call):
     assert {("GET", "/metrics"), ("POST", "/ui/article")} < {
         (method, path.partition("?")[0]) for method, path, _ in requests
     }
-    missing = {"/ui/upload", "/ui/rejected-lines", "/ui/download"}
+    missing = {"/ui/upload", "/ui/rejected-lines", "/ui/download", "/ui", "/ui/{rest:path}"}
     before = await last_seq(call)
     for method, path, value in requests:
         other = await call(method, path, value, if_match='"x", W/"1"')
         if method == "GET" and path.partition("?")[0] in missing:
-            assert other.status == 404, "a missing upload or list comes before the precondition"
+            assert other.status == 404, "a missing resource comes before the precondition"
             continue
         assert other.status == 412, (method, path)
         exists = await call(method, path, value, if_none_match="*")
