@@ -8,10 +8,11 @@ from typing import NamedTuple
 from distinv.api import calls
 from distinv.api.backend import Backend
 from distinv.files.booking.importing import in_parts
+from distinv.files.booking.marks import NAMED, note_of_import
 from distinv.files.checking.named_items import KNOWN_BY_NAME, NEW_SKU, SHOP_ID
 from distinv.files.checking.names import Names, scan_items
 from distinv.inventory.protocol.barcodes import BARCODES_MAX
-from distinv.inventory.protocol.commands import Operation, PutItem
+from distinv.inventory.protocol.commands import Metadata, Operation, PutItem
 from distinv.inventory.protocol.outcomes import ItemRow
 from distinv.inventory.protocol.rules import LIMITS
 
@@ -41,29 +42,32 @@ def records_of(names: Names, skus_by_name: Mapping[str, str]) -> dict[str, NameR
     return records
 
 
-async def record_names(backend: Backend, records: Mapping[str, NameRecord]) -> None:
+async def record_names(backend: Backend, records: Mapping[str, NameRecord], import_id: str) -> None:
     """Save these records, by SKU, in the items that exist and do not have them yet."""
     if not records:
         return
     if backend.claims is not None and not backend.claims.may("catalogue"):
         return  # The names still find the items, and a later import can record them.
+    about = Metadata(NAMED, note=note_of_import(import_id))
     puts: list[Operation] = []
 
     def plan(items: Iterable[ItemRow]) -> None:
         for item in items:
             if item.sku in records:
-                puts.extend(_changes(item, records[item.sku]))
+                puts.extend(_changes(item, records[item.sku], about))
 
     await scan_items(backend, plan)
     for part in in_parts(puts, lambda put: 1, _ITEMS_PER_COMMAND):
         await backend.send(calls.together(part, None), None)
 
 
-def _changes(item: ItemRow, record: NameRecord) -> Iterator[Operation]:
+def _changes(item: ItemRow, record: NameRecord, about: Metadata) -> Iterator[Operation]:
     attributes = {**item.attributes, **record.attributes}
     if attributes != item.attributes or record.new_name not in (None, item.name):
-        yield PutItem(item.sku, name=record.new_name, attributes=attributes)
+        yield PutItem(item.sku, name=record.new_name, attributes=attributes, about=about)
     if attributes.get(NEW_SKU) != item.attributes.get(NEW_SKU):
         # As a barcode, the new SKU also finds the item in a scan or a search.
         barcodes = list(dict.fromkeys([*item.barcodes, str(attributes[NEW_SKU])]))
-        yield from calls.put_item(item.sku, barcodes=barcodes[:BARCODES_MAX]).operations
+        yield from calls.put_item(
+            item.sku, barcodes=barcodes[:BARCODES_MAX], reason=about.reason, note=about.note
+        ).operations

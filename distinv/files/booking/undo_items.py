@@ -1,7 +1,7 @@
 """Plan the operations that undo an import's changes to the catalog.
 
 An item is reverted only if it is still as the import left it, so that no later edit is lost. Items
-that the import created stay.
+that the import created are left to `undo_created`.
 """
 
 from __future__ import annotations

@@ -117,7 +117,8 @@ def test_overwrite_that_a_count_has_replaced_is_not_asked_about(shop, doubt):
 
 def test_undone_overwrite_causes_no_doubt(shop, doubt, tmp_path):
     path = write_lines(tmp_path, "sku,on_hand", "CUP,5")
-    report = shop.at(10).import_file(path, kind="set", create=True)
+    shop.at(10).put_item("CUP")
+    report = shop.at(10).import_file(path, kind="set")
     shop.at(11).undo_import(report.import_id)
     assert not doubt(DATED, f"1,CUP,3,{hour(9)}", kind="receive")
 

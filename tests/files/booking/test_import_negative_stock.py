@@ -53,8 +53,10 @@ def test_negative_stock_becomes_a_shortfall_that_can_be_undone(store, tmp_path, 
     assert preview.new_shortfalls == (Line("MUG", 3, "main"), Line("CUP", 1, "main"))
     report = store.import_file(file, kind="set", layout=preview.layout, import_id=import_id)
     assert [net(store, sku) for sku in ("MUG", "CUP", "JUG")] == [-3, -1, 4]
-    assert not store.undo_import(report.import_id).remaining
-    assert [net(store, sku) for sku in ("MUG", "CUP", "JUG")] == [5, 0, 0]
+    undo = store.undo_import(report.import_id)
+    assert not undo.remaining
+    assert net(store, "MUG") == 5
+    assert undo.deleted_items == ("CUP", "JUG")  # That needs them without stock or a shortfall.
 
 
 @pytest.mark.parametrize("import_id", [None, "first-day"])

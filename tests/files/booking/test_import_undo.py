@@ -447,7 +447,7 @@ def test_items_get_their_earlier_values_back(shop: InventoryStore, load: Load) -
     shop.put_item("B", name="mine")
     shop.receive({"C": 1})
     report = shop.undo_import(wrong)
-    assert (report.reverted_items, report.kept_items) == (("A",), ("NEW",))
+    assert (report.reverted_items, report.deleted_items) == (("A",), ("NEW",))
     assert [each.sku for each in report.remaining] == ["B", "C"]
     assert [shop.get_item(sku).name for sku in "ABC"] == ["a", "mine", "x"]
     load("items", rows)
