@@ -165,6 +165,7 @@ def query_cases(shop: PreparedStore) -> dict[str, BaseQuery]:
         "available at location": q.AvailableQuery("MUG", ("main",)),
         "surplus": q.SurplusQuery("MUG", None, 1),
         "reversals": q.ReversalsQuery("order"),
+        "last reversals": q.LastReversalsQuery((shop.sale_seq,)),
         "sellable": q.SellableQuery(("MUG", "MUG-LOW"), None, 1),
         "sellable at location": q.SellableQuery(("MUG", "MUG-LOW"), ("main",), 0),
         "item": q.ItemQuery("MUG"),

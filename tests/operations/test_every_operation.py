@@ -475,6 +475,7 @@ def query_examples():
         queries.UncountedSinceQuery(1, "", None, 10, 0),
         queries.LatestCountsQuery((("A", "main"),)),
         queries.ReversalsQuery("order"),
+        queries.LastReversalsQuery((1,)),
     ]
 
 

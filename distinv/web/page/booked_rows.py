@@ -16,6 +16,8 @@ from attrs import evolve, frozen
 from distinv.api.backend import Backend
 from distinv.api.history.entered import CountedFigure, Entered, StocktakeCache, read_entered
 from distinv.api.history.names import COUNT
+from distinv.api.history.reversals import Reversal
+from distinv.inventory.protocol.causes import NOT_RESTOCKED
 from distinv.model import LedgerEntry
 
 SIDE_EFFECTS = ("already_counted", "shortfall")
@@ -32,6 +34,28 @@ class BookedRow:
     entries: tuple[LedgerEntry, ...]
     """All of the row's entries, oldest first."""
     figure: CountedFigure | None = None
+    reversal: Reversal | None = None
+    """How much of the row's command is reversed, if that has been looked up."""
+
+    @property
+    def not_restocked(self) -> int:
+        """The units that a return, or its undo, has booked without changing the stock."""
+        return abs(self.entry.breakdown.get(NOT_RESTOCKED, 0))
+
+    @property
+    def reversed_units(self) -> int:
+        if self.reversal is None:
+            return 0
+        return self.reversal.units_at(self.entry.sku, self.entry.location, self._units)
+
+    @property
+    def is_reversed(self) -> bool:
+        """Whether nothing of the row is left to undo or return."""
+        return self.reversed_units == max(1, self._units)
+
+    @property
+    def _units(self) -> int:
+        return abs(self.moved) or self.not_restocked
 
     @property
     def on_hand(self) -> int:

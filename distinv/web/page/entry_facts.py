@@ -4,8 +4,11 @@ from __future__ import annotations
 
 from datetime import datetime
 
+from distinv.api.history.names import CORRECTION, COUNT, RETURNED
 from distinv.api.till_references import is_of_till
 from distinv.files.booking.marks import (
+    LISTED_SHORTFALL,
+    SPLIT,
     UNNUMBERED,
     is_generated_undo_reference,
     without_generated_id,
@@ -24,6 +27,28 @@ def shown_reference(reference: str | None, _: Language) -> str:
     if reference and is_generated_undo_reference(reference):
         return _("Undone import")
     return "" if reference == UNNUMBERED else reference or ""
+
+
+def shown_reason(entry: LedgerEntry, _: Language) -> str:
+    """Return why goods were written off or adjusted, or "" if the kind of movement says it all."""
+    losses = {
+        "damaged": _("Damaged"),
+        "expired": _("Out of date"),
+        "shrinkage": _("Lost or stolen"),
+        "own use": _("Own use"),
+    }
+    reason = entry.reason.lower()
+    if reason in losses:
+        return losses[reason]
+    if entry.kind not in ("adjust", "ship") or (entry.kind, reason) == ("ship", "other"):
+        return ""  # The latter is a shipment without a reason.
+    if reason in ("sold", CORRECTION, COUNT, LISTED_SHORTFALL, SPLIT):
+        return ""
+    if reason == RETURNED:
+        return _("Back to the supplier") if entry.delta < 0 else _("Returned")
+    if reason == "other":
+        return _("Other")
+    return entry.reason
 
 
 def shown_note(entry: LedgerEntry) -> str:

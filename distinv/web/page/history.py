@@ -10,6 +10,7 @@ from starlette.responses import Response
 
 from distinv._util.times import DAY_END, DAY_START, UnknownZone, parse_time
 from distinv.api.paging import PAGE_ROWS
+from distinv.inventory.protocol.causes import NOT_RESTOCKED
 from distinv.model import Cursor, LedgerEntry, Page
 from distinv.web.page.booked_rows import SIDE_EFFECTS
 from distinv.web.page.entry_facts import happened_at, shown_note, shown_reference
@@ -25,7 +26,7 @@ def routes() -> list[PageRoute]:
 
 
 async def _history(visit: Visit) -> Response:
-    is_live = not visit.query.get("after")  # Older entries never change.
+    is_live = not visit.query.get("after")  # Older screens have no new entries.
     # A search by location can be expensive, so a sale elsewhere must not repeat it.
     visit.stop_if_unchanged(is_live and visit.stock.copy.orders_position(visit.location))
     return visit.render("history", copy=visit.stock.copy, screen=await read_screen(visit, _rows))
@@ -40,10 +41,13 @@ async def table(visit: Visit) -> FilteredRows:
             label = str(kind(entry.kind, entry.reason))
             if entry.kind == "shortfall":  # Users' spreadsheets filter by this label.
                 label = _("Sold, but not in the books")
+            note = shown_note(entry)
+            if units := abs(entry.breakdown.get(NOT_RESTOCKED, 0)):
+                note = f"{_('Not restocked')}: {_.number(units, item)} {note}".strip()
             yield (
                 *(entry.at, item.sku, item.name, entry.location),
                 *(item.from_units(entry.delta), item.from_units(entry.on_hand_after), item.unit),
-                *(label, entry.reason, shown_reference(entry.reference, _), shown_note(entry)),
+                *(label, entry.reason, shown_reference(entry.reference, _), note),
                 *(entry.actor, happened_at(entry)),
             )
 

@@ -14,6 +14,7 @@ from attrs import evolve
 
 from distinv.api.backend import backend_of
 from distinv.api.history.entries import items_at_booking
+from distinv.api.history.reversals import read_reversals
 from distinv.model import Item, LedgerEntry
 from distinv.web.page.booked_rows import BookedRow, read_rows
 from distinv.web.page.booking import Booking
@@ -58,7 +59,13 @@ async def newest_rows(
 ) -> list[ItemPageRow]:
     """Like `read_rows`, but with items, and both the entries and the rows are newest first."""
     rows = await read_rows(backend_of(visit.client), entries[::-1], incomplete, visit.stocktakes)
-    return await with_items(visit, rows[::-1])
+    return await with_items(visit, await with_reversals(visit, rows[::-1]))
+
+
+async def with_reversals(visit: Visit, rows: Sequence[BookedRow]) -> list[BookedRow]:
+    seqs = [row.entry.seq for row in rows]
+    reversals = await read_reversals(backend_of(visit.client), seqs, READ_TIMEOUT_S)
+    return [evolve(row, reversal=reversals.get(row.entry.seq)) for row in rows]
 
 
 async def moved_since(visit: Visit, sku: str, location: str, since: datetime) -> list[LedgerEntry]:

@@ -9,13 +9,16 @@ from __future__ import annotations
 
 import re
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from functools import partial
 from string import digits
 from typing import TypeAlias, TypeVar
 
 from distinv.api.checkout_references import CHECKOUT_PREFIX
+from distinv.errors import InvalidSku
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import Cursor, LedgerEntry, Page, Reservation
+from distinv.web.page.language import FormError
 from distinv.web.page.listing import Fetch, sku_filter
 from distinv.web.page.visit import READ_TIMEOUT_S, Visit
 
@@ -23,6 +26,7 @@ T = TypeVar("T", LedgerEntry, Reservation)
 Search: TypeAlias = Callable[[str | None, str | None, Cursor | None, int], Awaitable[Page[T]]]
 """A `Fetch` that first takes an exact SKU and an exact reference."""
 
+_ITEMS_SUGGESTED = 3
 _SAMPLE_ROWS = 500
 """Number of rows at the start of a list whose references supply further spellings."""
 
@@ -50,14 +54,27 @@ async def _stored_sku(visit: Visit, typed: str | None) -> str | None:
         return typed
     folded = typed.casefold()
     skus = [sku for sku in items if sku.casefold() == folded]
+    with suppress(InvalidSku):  # A name need not be a valid SKU.
+        history = await visit.client.ledger(
+            sku=typed, limit=1, newest_first=True, timeout=READ_TIMEOUT_S
+        )
+        if history.items:
+            return typed  # A deleted item had exactly this SKU.
     if not skus:
-        return typed
-    history = await visit.client.ledger(
-        sku=typed, limit=1, newest_first=True, timeout=READ_TIMEOUT_S
-    )
-    if history.items:
-        return typed  # A deleted item had exactly this SKU.
+        raise FormError(_no_such_item(visit, typed))
     return min(skus)
+
+
+def _no_such_item(visit: Visit, typed: str) -> str:
+    """Say that a text is no SKU or barcode, and name the items that it may describe."""
+    _ = visit.language
+    problem = _("There is no such item.")
+    _total, items = visit.stock.copy.find(typed, "all", 0, _ITEMS_SUGGESTED)
+    if not items:
+        return problem
+    names = ", ".join(visit.name_of(item.sku) for item in items)
+    advice = _("Enter a barcode or SKU, such as that of {names}.", names=names)
+    return f"{problem} {advice}"
 
 
 async def _stored_reference(search: Search[T], sku: str | None, typed: str) -> str | None:

@@ -337,8 +337,10 @@ async def test_history_returns_parts_of_a_sale_once_and_never_too_many(shop):
     assert "Left to return: Blue mug (MUG): 3." in (await give_back("4", "b")).text
     assert [(await give_back(text, "c")).status for text in ("", "-1", "0.5", EAN)] == [400] * 4
     await give_back("2", "d", to="at back")
+    stale = await visit(shop, sale)
     await give_back("1", "e", to="nowhere")
-    for page in await give_back("1", "f"), await (await visit(shop, sale)).undo():
+    assert "Undo the whole booking" not in (await visit(shop, sale)).text
+    for page in await give_back("1", "f"), await stale.undo():
         assert "returned in full" in page.text
     assert (await on_hand(shop), await on_hand(shop, location="back")) == (2, 2)
     assert (await visit(shop, "/ui/booking?seq=9999")).status == 404

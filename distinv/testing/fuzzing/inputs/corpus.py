@@ -230,6 +230,7 @@ def sample_queries() -> Sequence[PreparedQuery[Any]]:
         query_builders.unknown(["apple", "nothing"], ["main"]),
         query_builders.latest_counts([("apple", "main")]),
         query_builders.reversals("order-7"),
+        query_builders.last_reversals([3], 1.0),
         query_builders.list_uncounted(1, since=datetime(2026, 1, 1, tzinfo=UTC)),
         thresholds_after(None),
         PreparedQuery(
