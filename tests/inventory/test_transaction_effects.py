@@ -29,6 +29,15 @@ def test_amendment_that_is_rolled_back_does_not_signal_a_ready_backorder_again()
     assert log.kinds_between_commands() == [[Kind.BACKORDER_READY]]
 
 
+def test_amendment_of_a_backorder_keeps_the_units_of_an_unchanged_line():
+    log = TillLog(protocol=3)
+    log.stock(A=5, B=5)
+    order = log.run(calls.backorder({"A": 1, "B": 2}))
+    log.run(calls.amend(order, {"A": 1, "B": 4}))
+    assert log.rejection(calls.ship({"A": 5})).shortages[0].available == 4
+    assert log.rejection(calls.ship({"B": 2})).shortages[0].available == 1
+
+
 def test_reserved_units_are_not_for_sale():
     log = TillLog(protocol=1)
     log.stock(A=5)
