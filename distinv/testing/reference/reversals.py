@@ -29,6 +29,7 @@ from distinv.testing.reference.undoing import give_back
 from distinv.wire.versions import Since
 
 _CLEAR_REASONS = ("returned", "correction", "cancelled", "canceled")
+_OTHER_MOVEMENTS = ("receive", "adjust", "transfer")
 
 
 def _draw_reversal(draw: Draw, state: State) -> Row:
@@ -70,9 +71,12 @@ def reverse(
     if allowances.is_pure_sale(original) and state.about["reason"] == "returned":
         _withdraw_plain_reversal(state, seq, lines)
     reversal = plan_reversal(state, seq, lines, location, restock)
-    if reversal.of_sale and state.protocol >= Since.REASON_AFTER_COUNT:
-        is_return = location is not None or not restock or (lines and not given_reason)
-        if not is_return and given_reason.lower() not in _CLEAR_REASONS:
+    if state.protocol >= Since.REASON_AFTER_COUNT:
+        if reversal.of_sale:
+            is_clear = location is not None or not restock or bool(lines and not given_reason)
+        else:
+            is_clear = not given_reason or reversal.is_movement or reverses_counts(reversal)
+        if not is_clear and given_reason.lower() not in _CLEAR_REASONS:
             _check_not_counted(state, reversal)
             if not reversal.is_movement:
                 check_not_overwritten(state, reversal.deltas, reversal.seq)
@@ -89,15 +93,16 @@ def reverse(
 
 
 def _check_not_counted(state: State, reversal: Reversal) -> None:
-    """Reject if an applied count or an open stocktake line has seen one of a sale's shipments."""
+    """Reject if an applied count or an open stocktake line has seen one of the movements."""
     operations = reversal.original.operations
     for key in reversal.deltas:
         booking = next(booking for booking in state.bookings[key] if booking.seq == reversal.seq)
         for event in booking.events:
             if event.corrects or event.overwrites:
                 continue
-            is_shipment = is_sale_kind(operations[int(event.instants[0].step) - 1]["kind"])
-            if is_shipment and is_seen_by_any_count(state, key, event):
+            kind = operations[int(event.instants[0].step) - 1]["kind"]
+            is_meant = is_sale_kind(kind) if reversal.of_sale else kind in _OTHER_MOVEMENTS
+            if is_meant and is_seen_by_any_count(state, key, event):
                 raise Rejection("rejected")
 
 

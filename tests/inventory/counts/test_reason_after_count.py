@@ -1,10 +1,10 @@
-"""The reversal of a sale that a count contains must say whether goods moved."""
+"""The reversal of a movement that a count contains must say whether goods moved."""
 
 from __future__ import annotations
 
 import pytest
 from support.dated_shop import DatedShop
-from support.inventory.history_kit import History, count, reverse, sell
+from support.inventory.history_kit import History, count, overwrite, receive, reverse, sell
 
 from distinv import InvalidRequest, calls
 from distinv.inventory.protocol.rejections import Reason
@@ -59,6 +59,36 @@ def test_reverse_needs_no_reason_if_no_valid_count_contains_the_sale(history, op
     history.run(reverse(history.run(count(3))))
     history.open_stocktake("back")
     history.run(reverse(sale, **options))
+    assert history.mugs() == 10
+
+
+@pytest.mark.parametrize("figure", [count, overwrite])
+@pytest.mark.parametrize(
+    "movement", [receive(5), calls.adjust({"MUG": -5}), calls.transfer({"MUG": 5}, "main", "back")]
+)
+def test_own_words_do_not_say_whether_other_counted_goods_went_back(history, movement, figure):
+    seq = history.run(movement)
+    history.run(figure(8))
+    assert history.rejection(reverse(seq, 2, reason="sent back")) == Reason.REASON_UNCLEAR
+    assert history.mugs() == 8
+
+
+@pytest.mark.parametrize(
+    ("options", "expected"), [({"reason": "returned"}, 6), ({"reason": "correction"}, 8), ({}, 8)]
+)
+def test_reverse_of_a_counted_delivery_is_a_correction_by_default(history, options, expected):
+    delivery = history.run(receive(5))
+    history.run(count(8))
+    history.run(reverse(delivery, 2, **options))
+    assert history.mugs() == expected
+
+
+def test_own_words_can_reverse_a_count_and_a_delivery_that_follows_it(history):
+    wrong_count = history.run(count(8))
+    delivery = history.run(receive(5))
+    history.run(reverse(delivery, reason="typo"))
+    assert history.mugs() == 8
+    history.run(reverse(wrong_count, reason="typo"))
     assert history.mugs() == 10
 
 
