@@ -180,9 +180,7 @@ def _success_headers(operation: Operation) -> dict[str, Any]:
         names += ["Content-Disposition", PERIOD_HEADER]
     if operation.name in ("export", "ledger", "level", "list_levels"):
         names.append(WARNING_HEADER)
-    if operation.name in ("put_location", "execute", "reserve", "backorder", "commit"):
-        names.append(WARNING_HEADER)
-    if operation.name in ("put_checkout", "list_checkouts", "reverse"):
+    if operation.name in ("put_checkout", "list_checkouts"):
         names.append(WARNING_HEADER)
     return _headers(*names)
 
