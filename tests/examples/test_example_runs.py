@@ -205,7 +205,12 @@ def test_nightly_import_completes_after_kill_and_rerun(
 
 
 @pytest.mark.slow
-def test_two_clusters_with_the_same_name_either_warn_or_merge(run_example: RunExample) -> None:
+def test_two_clusters_with_the_same_name_either_warn_or_merge(
+    run_example: RunExample, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    # A user's state folder never records temporary data. That of a test does, which would keep the
+    # second cluster from starting.
+    monkeypatch.setenv("XDG_STATE_HOME", os.devnull)
     report = run_example(two_clusters)
     names = {f"{group}-{number}" for group in ("north", "south") for number in (1, 2, 3)}
     assert set(report["alarms"]) == names
