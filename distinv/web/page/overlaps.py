@@ -120,7 +120,7 @@ async def others_counts(
     for line in await dated_lines(backend_of(visit.client), number):
         if line.sku not in skus or line.superseded or not line.counted:
             continue
-        if not is_total and await _is_begun_by(visit, line, own):
+        if not is_total and await first_device(visit, line) == own:
             continue  # This saves most scans the search.
         devices = await _devices_of(visit, number, line)
         if own not in devices:
@@ -131,9 +131,10 @@ async def others_counts(
     return OthersCounts(lines, is_shared)
 
 
-async def _is_begun_by(visit: Visit, line: CountLineRow, device: str) -> bool:
+async def first_device(visit: Visit, line: CountLineRow) -> str | None:
+    """Return the note of the command that began a line, or None if that is archived."""
     command = await read_command(backend_of(visit.client), line.seq)
-    return command is not None and command.effects[0].about.note == device
+    return command.effects[0].about.note if command else None
 
 
 async def _devices_of(visit: Visit, number: int, line: CountLineRow) -> set[str]:
