@@ -153,6 +153,27 @@ def test_queued_booking_keeps_its_unit(shop, is_line_shown, unit, received):
         look(phone, "unit-changed")
 
 
+@pytest.mark.parametrize(("unit", "counted"), [("g", [500_000]), ("kg", [])])
+def test_queued_total_of_a_stocktake_keeps_its_unit(shop, unit, counted):
+    shop.client.open_count()
+    phone = open_phone(shop, "/ui/stocktake?id=1")
+    phone.is_connected = False
+    phone.count_total("TEA", 500)
+    change_tea(shop, unit=unit, scale=3)
+    shop.skip(30)
+    phone.reconnect()
+    assert [line.counted for line in shop.client.get_count(1).lines] == counted
+    if not counted:
+        (refusal,) = phone.refusals()
+        assert "changed from g to kg" in refusal
+        look(phone, "unit-changed-count")
+        phone.is_connected = False
+        phone.count_total("TEA", "0.5")
+        shop.skip(30)
+        phone.reconnect()
+        assert [line.counted for line in shop.client.get_count(1).lines] == [500]
+
+
 def test_undone_quantity_survives_new_decimals(shop):
     phone = open_phone(shop, DELIVERY)
     phone.scan("TEA", "5")

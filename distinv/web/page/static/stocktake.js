@@ -68,7 +68,7 @@ function queueCount(form, address, fields, label) {
     stocktake: STOCKTAKE_ID,
     url: withTime(address, typedTime(timeField)),
     fields: new URLSearchParams(fields).toString(),
-    fixed: { key: newKey() },
+    fixed: { key: newKey(), scanned_after: byId("last").dataset.seq },
     label: `${form.dataset.title} · ${label}`,
   });
 }
