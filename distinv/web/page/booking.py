@@ -91,11 +91,6 @@ async def read_booking(client: InventoryClient, seq: int, *, is_undone: bool = F
     )
 
 
-async def is_undone(client: InventoryClient, seq: int) -> bool:
-    """Return whether the page has undone a command, and has not undone that undo."""
-    return len(await _undos_of(client, seq)) % 2 == 1
-
-
 async def _undos_of(client: InventoryClient, seq: int) -> list[int]:
     """Return the seqs of the page's undo of a command, of the undo of that undo, and so on."""
     undos: list[int] = []

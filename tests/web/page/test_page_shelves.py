@@ -101,3 +101,20 @@ async def test_one_less_keeps_the_one_less_of_another_process(shop, tabs, monkey
     monkeypatch.setattr(type(shop.client), "execute", after_a_colleague)
     await send(tab, "take-back")
     assert await counted(shop) == left
+
+
+@pytest.mark.parametrize("counts", [{"MUG": 4}, {"MUG": 5, "FLOUR": 250}])
+async def test_stocktake_that_a_program_has_reversed_reads_undone(shop, tabs, counts):
+    tab, _ = tabs
+
+    async def states():
+        texts = [await tab.open(COUNT), await tab.open("/ui/stocktakes")]
+        return [state for text in texts for state in ("Applied", "Undone") if state in text]
+
+    await shop.client.record_count(1, counts)
+    applied = await shop.client.apply_count(1)
+    assert await states() == ["Applied", "Applied"]
+    undo = await shop.client.reverse(applied.seq)
+    assert await states() == ["Undone", "Undone"]
+    await shop.client.reverse(undo.seq)
+    assert await states() == ["Applied", "Applied"]
