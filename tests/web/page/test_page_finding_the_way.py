@@ -69,17 +69,19 @@ async def test_reference_is_found_at_another_location(shop):
 
 
 @pytest.mark.parametrize("location", ["york", "leeds", ""])
-async def test_search_of_a_limited_credential_stays_at_its_locations(shop, location):
+async def test_limited_credential_finds_the_orders_that_it_can_list(shop, location):
     own = await shop.client.reserve({"MUG": 1}, location="main", reference="A-7")
-    await shop.client.reserve({"MUG": 1}, location="leeds", reference="A-7")
+    named = await shop.client.reserve({"MUG": 1}, location="leeds", reference="A-7")
     other = await shop.client.reserve({"MUG": 1}, location="leeds")
     claims = make_claims("ann", "till", locations=["york", "main"])
     await shop.sign_in(make_credential(KEY, claims))
-    assert await found(shop, f"location={location}&reference=A-7") == [own.id]
-    assert await found(shop, f"location={location}&reference=Order+{other.id}") == []
-    assert await found(shop, f"location={location}&sku=MUG") == ([] if location else [own.id])
+    assert await found(shop, f"location={location}&reference=A-7") == [named.id, own.id]
+    assert await found(shop, f"location={location}&reference=Order+{other.id}") == [other.id]
+    listed = {"york": [], "leeds": [named.id, other.id], "": [own.id, named.id, other.id]}
+    assert await found(shop, f"location={location}") == listed[location]
+    assert await found(shop, f"location={location}&sku=MUG") == listed[location]
     file = await shop.text(f"/ui/download?table=orders&location={location}&reference=A-7")
-    assert ("main" in file, "leeds" in file) == (True, False)
+    assert ("main" in file, "leeds" in file) == (True, True)
 
 
 async def test_order_is_found_by_its_title_or_number(shop):
