@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import argparse
 import textwrap
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 
 from distinv.cli.options import Commands
 
@@ -47,15 +47,14 @@ class HelpFormatter(argparse.HelpFormatter):
 def add_in_groups(
     parser: argparse.ArgumentParser,
     commands: Commands,
-    groups: Mapping[str, Sequence[Callable[[Commands], None]]],
+    groups: Mapping[str, Callable[[Commands], None]],
 ) -> None:
     """Call the functions that add commands, and list the commands under their group's heading.
 
     argparse has no public API for this. Parsing and shell completion are not affected.
     """
     parser._positionals._group_actions.remove(commands)
-    for title, functions in groups.items():
+    for title, add in groups.items():
         first = len(commands._choices_actions)
-        for add in functions:
-            add(commands)
+        add(commands)
         parser.add_argument_group(title)._group_actions += commands._choices_actions[first:]

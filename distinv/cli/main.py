@@ -18,17 +18,10 @@ from typing import Any, NoReturn
 
 from distinv._util import platforms
 from distinv._util.messages import Message, text_of
-from distinv.cli import completion
-from distinv.cli.cluster import credentials, keys, limits, members, plugins, status, top
-from distinv.cli.doctor import command as doctor
-from distinv.cli.files import commands as files
+from distinv.cli.groups import GROUPS, add_until_found
 from distinv.cli.help import HelpFormatter, add_in_groups
-from distinv.cli.inventory import catalog, counts, queries, reservations, stock, undo, watch
-from distinv.cli.maintenance import archive, recovery, salvage, verify
 from distinv.cli.output import LogFormatter, PrintFailed, print_json, printing, say
 from distinv.cli.problems import OUTCOME_UNKNOWN, UNAVAILABLE, USAGE_ERROR, describe, exit_status
-from distinv.cli.serving import init, serve, web
-from distinv.cli.trials import demo, simulate, torture
 from distinv.errors import (
     DistinvError,
     InvalidRequest,
@@ -37,45 +30,6 @@ from distinv.errors import (
     Unavailable,
 )
 
-_GROUPS = {
-    "run and monitor a cluster": (
-        serve.add_to,
-        init.add_to,
-        web.add_to,
-        status.add_to,
-        top.add_to,
-        doctor.add_to,
-    ),
-    "manage items and stock": (
-        catalog.add_items,
-        catalog.add_locations,
-        stock.add_to,
-        undo.add_to,
-        catalog.add_reorder_point,
-        counts.add_to,
-        files.add_to,
-    ),
-    "query the stock": (queries.add_levels, queries.add_ledger, watch.add_to, queries.add_checks),
-    "manage reservations": (reservations.add_to,),
-    "control access": (keys.add_to, credentials.add_to),
-    "maintain and recover a cluster": (
-        members.add_to,
-        plugins.add_switch,
-        limits.add_to,
-        recovery.add_to,
-        verify.add_to,
-        salvage.add_to,
-        archive.add_to,
-    ),
-    "demos, testing and setup": (
-        demo.add_to,
-        simulate.add_to,
-        torture.add_to,
-        plugins.add_listing,
-        completion.add_to,
-    ),
-}
-"""Headings of `distinv --help`, with the functions that add the commands under each."""
 _SIGPIPE = 13
 """Signal number of SIGPIPE, hard-coded because Windows does not define it."""
 _CHOICES_MAX = 10
@@ -123,8 +77,8 @@ class _Version(argparse.Action):
         parser.exit()
 
 
-def make_parser() -> argparse.ArgumentParser:
-    """Build the argument parser for all commands."""
+def make_parser(first_word: str = "--help") -> argparse.ArgumentParser:
+    """Build the argument parser for all commands, or for the arguments that start with a word."""
     parser: argparse.ArgumentParser = _Parser(
         prog="distinv",
         description="A distributed inventory for the LAN: nothing sold twice, nothing lost.",
@@ -135,7 +89,10 @@ def make_parser() -> argparse.ArgumentParser:
     parser.add_argument("--version", action=_Version, nargs=0, help="show the version and exit")
     commands = parser.add_subparsers(metavar="COMMAND", required=True, help="the command to run")
     parser.set_defaults(parser=parser)  # `distinv completion` describes the whole parser.
-    add_in_groups(parser, commands, _GROUPS)
+    if first_word.startswith("-") or first_word == "completion":
+        add_in_groups(parser, commands, GROUPS)
+    else:
+        add_until_found(commands, first_word)
     return parser
 
 
@@ -148,7 +105,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
         logging.lastResort.addFilter(_is_not_a_refusal)
     given = sys.argv[1:] if arguments is None else arguments
     try:
-        options = make_parser().parse_args(_with_help_option(given))
+        words = _with_help_option(given)
+        options = make_parser(words[0]).parse_args(words)
     except SystemExit as end:
         if end.code == USAGE_ERROR and "--json" in given:
             print_json({"error": describe(InvalidRequest(*end.__notes__))})

@@ -84,7 +84,7 @@ class KeyedCluster:
             patch.setattr(connection, "run_on", lambda backend, work: self._portal.call(work))
             # The hint would listen for other clusters on the real network.
             patch.setattr(connection, "with_cluster_hint", lambda options, work: work())
-            patch.setattr("distinv.cli.main.make_parser", lambda: _parser(self._cluster.name))
+            patch.setattr("distinv.cli.main.make_parser", lambda _: _parser(self._cluster.name))
             return main(arguments)
 
 

@@ -45,7 +45,7 @@ class CommandLine:
         self._capsys.readouterr()
         parser = _parser(os.environ.get(CLUSTER_VARIABLE))
         try:
-            with patch("distinv.cli.main.make_parser", lambda: parser):
+            with patch("distinv.cli.main.make_parser", lambda _: parser):
                 status = main([*arguments, *self._options])
         except SystemExit as usage:
             status = int(str(usage.code))
