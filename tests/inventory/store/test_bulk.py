@@ -5,7 +5,7 @@ from contextlib import closing
 
 import pytest
 
-from distinv.inventory.database.table import insert_rows
+from distinv._util.sql_rows import insert_rows
 
 
 @pytest.mark.parametrize("count", [0, 1, 63, 64, 65, 200])
