@@ -36,6 +36,7 @@ _NEVER_ON_THE_PAGE = re.compile(
             r"counted since|file | \(unlisted items: | \(document",
             r"replace |till 2|part of",  # The values of options, and a heading.
             r"(?s:\s*(CREATE|FROM) .*)|field limit|import sys;.*|; from | import main.*",  # Code.
+            r"REPLACE INTO .*",  # SQL.
             r"column | \((negative|removed|subheading|unclear|unsigned)\)",  # Layout syntax.
             r" - at `\$\.",  # The syntax of msgspec's errors.
             r"auf lager|[\w ]+\n[\w\s]+",  # Vocabulary.
