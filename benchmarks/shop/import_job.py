@@ -32,7 +32,7 @@ def stock_list(lines: int, on_hand: int) -> Iterator[str]:
 
 
 def order_export(lines: int) -> Iterator[str]:
-    """Yield a shop's paid orders, which have two lines on average."""
+    """Yield a shop's completed orders, which have two lines on average."""
     random = Random(lines)
     order = 0
     yield "Order ID,Order date,Status,SKU,Quantity,Price\n"
@@ -40,17 +40,22 @@ def order_export(lines: int) -> Iterator[str]:
         order += random.randrange(2)
         ordered_at = FIRST_ORDER + timedelta(minutes=order)
         sku = f"SKU-{random.randrange(SKUS_SOLD):06}"
-        yield f"A{order:07},{ordered_at},paid,{sku},{random.randint(1, 5)},9.90\n"
+        yield f"A{order:07},{ordered_at},completed,{sku},{random.randint(1, 5)},9.90\n"
 
 
 def prepare(store: InventoryStore, job: str, lines: int) -> None:
     """Write the job's file, and create the stock that the job expects."""
-    FILE.write_text("".join(stock_list(SKUS_SOLD if job == "orders" else lines, ON_HAND)))
-    if job == "first-stock":
+    if job == "orders":
+        # A delivery brings the stock, because older orders would ask about a stock list's time.
+        for number in range(SKUS_SOLD):
+            store.put_item(f"SKU-{number:06}")
+            store.receive({f"SKU-{number:06}": ON_HAND})
+        FILE.write_text("".join(order_export(lines)))
         return
-    run(store, "first-stock")
-    rows = order_export(lines) if job == "orders" else stock_list(lines, 1)
-    FILE.write_text("".join(rows))
+    FILE.write_text("".join(stock_list(lines, ON_HAND)))
+    if job != "first-stock":
+        run(store, "first-stock")
+        FILE.write_text("".join(stock_list(lines, 1)))
 
 
 def run(store: InventoryStore, job: str) -> ImportReport:
