@@ -58,9 +58,12 @@ async def serve(store: Path, orders: int, directory: Path, seconds: float) -> di
     async with servers, servers.client("shop") as inventory:
         running, books = Running(servers, inventory), Books(orders)
         (pid,) = running.pids
+        start_s = perf_counter() - began
+        started_mb = resident_bytes(pid) / MEGABYTE
+        await inventory.put_item("FIRST")  # The first command after a restore waits for a second.
         return {
-            "start_s": perf_counter() - began,
-            "started_mb": resident_bytes(pid) / MEGABYTE,
+            "start_s": start_s,
+            "started_mb": started_mb,
             "order_us": (await books.run(running, USUAL, seconds)).servers_us,
             "cart_us": (await books.run(running, CHECKOUT, seconds)).servers_us,
             "peak_mb": peak_bytes(pid) / MEGABYTE,
