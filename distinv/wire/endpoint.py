@@ -64,9 +64,9 @@ PAYLOAD_BYTES_MIN = 576
 class Endpoint:
     """The links from one process to all of its peers.
 
-    `boot` is a random number that identifies this run of the process. It must never be reused,
-    because it keeps encryption nonces unique. `payload_bytes` is the maximum datagram size; an
-    invalid size raises ConfigError. All times are microseconds on one monotonic clock.
+    `boot` is a random number that identifies this run of the process. Datagrams are numbered after
+    `counter`, which must be random too on a real network: see `seal`. `payload_bytes` limits the
+    datagram size; an invalid size raises ConfigError. Times are microseconds on a monotonic clock.
     """
 
     def __init__(
@@ -79,6 +79,7 @@ class Endpoint:
         timing: Timing,
         limits: Limits,
         payload_bytes: int,
+        counter: int = 0,
         cluster_id: int = 0,
         speaks: tuple[int, int] = PROTOCOL_VERSIONS,
     ) -> None:
@@ -127,7 +128,7 @@ class Endpoint:
             stats=self.stats,
             speaks=speaks,
         )
-        self._counter = 0
+        self._counter = counter
         self._peers: OrderedDict[NodeId, Peer] = OrderedDict()
         """Known peers, least recently seen first."""
         self._touched: dict[NodeId, Peer] = {}

@@ -2,9 +2,9 @@
 
 With a cluster key, the body is encrypted and the header is authenticated as associated data
 (AES-256-GCM, NIST SP 800-38D). Each process encrypts under its own subkey, derived from the cluster
-key and its random boot id, and uses its datagram counter as the nonce. Nonces are thus never
-reused, and no state is needed on disk. Without a key, a checksum detects only accidental
-corruption.
+key and its random boot id, and uses its datagram counter as the nonce. The counter starts at a
+random number, so even two processes that choose the same boot id use different nonces, and no state
+is needed on disk. Without a key, a checksum detects only accidental corruption.
 """
 
 from __future__ import annotations

@@ -33,11 +33,13 @@ def make_endpoint(
     random: Random,
     payload: int,
     speaks: tuple[int, int] = PROTOCOL_VERSIONS,
+    counter: int = 0,
 ) -> Endpoint:
     """Return an endpoint for datagrams of up to `payload` bytes that accepts all our keys."""
     endpoint = Endpoint(
         self_id=node,
         boot=boot,
+        counter=counter,
         seal=PlainSeal() if keyring is None else keyring.seals[0],
         random=random,
         timing=config.timing,
