@@ -10,6 +10,7 @@ The main entry points are:
 Names are imported on first use, which keeps `import distinv` fast.
 """
 
+import sys as _sys
 from typing import TYPE_CHECKING
 
 from distinv._util.lazy import export_lazily
@@ -167,3 +168,8 @@ else:
         "distinv.runtime.cluster": "Cluster Server",
     }
     export_lazily(globals(), _EXPORTS)
+
+    if not _sys.modules.keys().isdisjoint(("unittest", "django", "_pytest")):
+        from distinv._util import under_test as _under_test
+
+        _under_test.look_for_runner()

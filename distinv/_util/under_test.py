@@ -3,12 +3,14 @@
 Clients, servers and journals call the checks of this module before they open anything. pytest's
 plugin announces its run in `pytest_run`. Other runners have no plugins, so `is_testing` looks for
 them. Importing `unittest` or `django.test` is never enough, because real shops do that too.
+The programs that a test starts learn of the run from their environment.
 
 This module imports little, because every pytest run loads it.
 """
 
 from __future__ import annotations
 
+import json
 import os
 import sys
 import threading
@@ -18,6 +20,8 @@ from types import FrameType
 from typing import NamedTuple
 
 OPT_OUT_VARIABLE = "DISTINV_TESTS_MAY_USE"
+_RUN_VARIABLE = "DISTINV_TEST_RUN"
+"""Set while tests run. Its value is `_test_cluster_names`, as a JSON list."""
 
 _RUNNER_FUNCTIONS = {
     ("unittest.main", "__init__"),
@@ -58,9 +62,36 @@ class PytestRun(NamedTuple):
 
 
 pytest_run: PytestRun | None = None
-test_cluster_names: set[str] = set()
-"""The names of this process's `ServerProcesses`, each of which has a random suffix."""
 has_run_tests = False
+_is_started_by_test = _RUN_VARIABLE in os.environ
+_test_cluster_names: set[str] = set(json.loads(os.environ.get(_RUN_VARIABLE) or "[]"))
+"""The names of the run's `ServerProcesses`, each of which has a random suffix."""
+
+
+def set_pytest_run(run: PytestRun | None) -> None:
+    global pytest_run
+    pytest_run = run
+    _tell_programs(is_guarded=_is_started_by_test if run is None else run.is_guarded)
+
+
+def look_for_runner() -> None:
+    """Guard the programs of a run without pytest's plugin, whose tests may use no client."""
+    if pytest_run is None and _has_other_runner():
+        _tell_programs(is_guarded=True)
+
+
+def add_test_cluster(name: str) -> None:
+    _test_cluster_names.add(name)
+    if _RUN_VARIABLE in os.environ:
+        _tell_programs(is_guarded=True)
+
+
+def _tell_programs(*, is_guarded: bool) -> None:
+    """Set the environment of the programs that this process starts from now on."""
+    if is_guarded:
+        os.environ[_RUN_VARIABLE] = json.dumps(sorted(_test_cluster_names))
+    else:
+        os.environ.pop(_RUN_VARIABLE, None)
 
 
 def is_in_memory(*factories: object) -> bool:
@@ -74,7 +105,7 @@ def is_in_memory(*factories: object) -> bool:
 
 
 def is_test_cluster(name: str) -> bool:
-    return name in test_cluster_names or _is_opted_out(name)
+    return name in _test_cluster_names or _is_opted_out(name)
 
 
 def check_client(cluster_name: str) -> None:
@@ -115,8 +146,11 @@ def is_testing() -> bool:
     global has_run_tests
     if pytest_run is not None:
         return pytest_run.is_guarded
-    if _is_test_command() or _has_runner_on_a_stack():
+    if _is_started_by_test:
+        return True
+    if _has_other_runner():
         has_run_tests = True
+        _tell_programs(is_guarded=True)
         return True
     # A till's thread or an exit handler could still send a test's sales after the runner's end.
     return has_run_tests and not threading.main_thread().is_alive()
@@ -135,6 +169,10 @@ def may_have_begun_testing() -> bool:
     # Runners pass their result to `unittest.registerResult`, which has no public counterpart.
     signals = sys.modules.get("unittest.signals")
     return signals is not None and bool(getattr(signals, "_results", None))
+
+
+def _has_other_runner() -> bool:
+    return _is_test_command() or _has_runner_on_a_stack()
 
 
 def _is_test_command() -> bool:

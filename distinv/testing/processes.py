@@ -162,7 +162,7 @@ class ServerProcesses:
         self.transport = transport
         _transport_factory(transport)
         self.cluster = f"{cluster}-{secrets.token_hex(3)}"
-        under_test.test_cluster_names.add(self.cluster)
+        under_test.add_test_cluster(self.cluster)
         if key is not None:
             key = load_key(content_or_path(key))
         # A client without an explicit key would use the key from the environment.

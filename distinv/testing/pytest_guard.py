@@ -39,7 +39,7 @@ class PytestGuard:
         """The request of the fixture that each thread is setting up."""
 
     def begin(self) -> None:
-        under_test.pytest_run = self._run
+        under_test.set_pytest_run(self._run)
         if "distinv.sync.client" in sys.modules:  # An earlier plugin may have created a client.
             self._install_stand_in()
 
@@ -48,7 +48,7 @@ class PytestGuard:
             self._stand_in.uninstall()
         if self._run.is_guarded:
             under_test.has_run_tests = True
-        under_test.pytest_run = self._outer_run
+        under_test.set_pytest_run(self._outer_run)
 
     def _install_stand_in(self) -> None:
         if not self._run.is_guarded:

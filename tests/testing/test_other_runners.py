@@ -182,6 +182,51 @@ def test_integration_test_reaches_only_the_cluster_that_it_names(run, real, tmp_
     assert found == ["AT-IMPORT", "MUG"]
 
 
+PROGRAMS = """
+import os, subprocess, sys, unittest
+
+import shop
+from distinv import testing
+
+ARGUMENTS = "--cluster", shop.NAME, "--beacon-port", str(shop.CONFIG.network.beacon_port)
+
+
+def put_item(sku, arguments, **variables):
+    command = [sys.executable, "-m", "distinv", "items", "put", sku, "--timeout", "60", *arguments]
+    return subprocess.run(command, env=os.environ | variables, capture_output=True, text=True)
+
+
+class Programs(unittest.IsolatedAsyncioTestCase):
+    def test_real_cluster_is_refused(self):
+        assert f"DISTINV_TESTS_MAY_USE={shop.NAME}" in put_item("MUG", ARGUMENTS).stderr
+
+    def test_real_cluster_can_be_named(self):
+        put_item("JUG", ARGUMENTS, DISTINV_TESTS_MAY_USE=shop.NAME).check_returncode()
+
+    async def test_server_processes_need_no_name(self):
+        async with testing.ServerProcesses(1) as servers:
+            put_item("CUP", servers.client_arguments).check_returncode()
+"""
+
+
+@pytest.mark.parametrize("runner", ["unittest", "pytest"])
+def test_program_that_a_test_starts_is_guarded_too(run, tmp_path, runner):
+    application = tmp_path / "shop.py"  # No client may be used before the first program.
+    application.write_text(application.read_text().partition("inventory =")[0])
+    (tmp_path / "test_programs.py").write_text(PROGRAMS)
+    assert run("-m", runner, "test_programs.py") == ["JUG"]
+
+
+def test_program_that_starts_after_a_pytest_run_is_not_guarded(run, tmp_path):
+    (tmp_path / "test_nothing.py").touch()
+    program = (
+        "import pytest, subprocess, sys\n"
+        "pytest.main(['test_nothing.py'])\n"
+        "subprocess.run([sys.executable, 'shop.py'])\n"
+    )
+    assert run("-c", program) == ["AT-IMPORT"]
+
+
 def test_shop_that_only_imports_test_tools_keeps_selling(run):
     pytest.importorskip("django")
     program = (
