@@ -15,6 +15,7 @@ DAY_END = time.max.replace(fold=1)
 """If the clocks go back at midnight, the day ends after the repeated hour."""
 LIKE_A_DATE = re.compile(r"(?P<year>199\d|20\d\d)((?P<month>0[1-9]|1[0-2])(?P<day>[0-3]\d)?)?")
 """Matches a year, or a month or day without hyphens."""
+SEQ_PREFIX = "seq:"
 
 # `fromisoformat` alone reads "2026-01-31+01:00" as 01:00, and "08.30" as a fraction of a second.
 _FORM = re.compile(

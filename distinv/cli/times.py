@@ -11,13 +11,13 @@ from distinv._util.times import (
     DAY_END,
     DAY_START,
     LIKE_A_DATE,
+    SEQ_PREFIX,
     UnclearTime,
     UnknownZone,
     parse_time,
 )
 
 _EXAMPLE = "2026-01-31T08:00"
-_SEQ_PREFIX = "seq:"
 
 
 def add_moment(parser: argparse.ArgumentParser, option: str, text: str) -> None:
@@ -59,9 +59,9 @@ def _seq_or_time(text: str, date_means: time) -> int | datetime:
         day = _day_meant(found, date_means)
         raise argparse.ArgumentTypeError(
             f"{text} could be a date or a seq; write {day} for the date, or "
-            f"{_SEQ_PREFIX}{text} for the seq"
+            f"{SEQ_PREFIX}{text} for the seq"
         )
-    number = text.removeprefix(_SEQ_PREFIX)
+    number = text.removeprefix(SEQ_PREFIX)
     if number.isdecimal():
         return int(number)
     return _time(text, date_means, "neither a seq nor a time")

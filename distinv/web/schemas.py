@@ -39,7 +39,7 @@ _ENUMS: dict[tuple[type, str], tuple[str, Sequence[str]]] = {
 }
 """The schema name and the values of each `str` field whose values are declared elsewhere."""
 _DESCRIPTIONS = {
-    **dict.fromkeys(MOMENTS, "A seq, or an ISO 8601 time with a time zone."),
+    **dict.fromkeys(MOMENTS, "A seq as in `seq:417`, or an ISO 8601 time with a time zone."),
     "ttl": "Time until the reservation expires, in seconds.",
     "lines": "Quantities, as whole numbers of each item's smallest unit (see its `scale`).",
     "happened": (

@@ -294,7 +294,7 @@ async def test_stock_and_ledger_can_be_read_at_a_seq_or_time(call):
     sale = (await call("POST", "/ship", mugs(3))).json
     await anyio.sleep(5)
     await call("POST", "/ship", mugs(1))
-    for at in sale["seq"], sale["at"], quote(sale["at"].replace("Z", "+00:00")):
+    for at in f"seq:{sale['seq']}", sale["at"], quote(sale["at"].replace("Z", "+00:00")):
         assert (await level(call, f"at={at}"))["on_hand"] == 7
         first = (await call("GET", f"/levels?at={at}&limit=1")).json
         second = (await call("GET", f"/levels?at={at}&after={first['next']}")).json
@@ -303,6 +303,22 @@ async def test_stock_and_ledger_can_be_read_at_a_seq_or_time(call):
         assert [each["delta"] for each in entries] == [10, 15, -3]
         rows = (await call("GET", f"/exports/levels?at={at}&format=jsonl")).body.splitlines()
         assert [json.loads(row)["on_hand"] for row in rows] == [15, 7]
+
+
+@pytest.mark.slow
+async def test_number_that_could_be_a_year_is_refused(call):
+    for path in "/ledger?since", "/levels/MUG?at", "/exports/report?until":
+        for number in 1, 2027, 2099:
+            refused = await call("GET", f"{path}={number}")
+            assert refused.status == 400
+            assert f"=seq:{number} for the seq" in refused.json["detail"]
+
+
+@pytest.mark.slow
+async def test_other_numbers_are_seqs(call):
+    for until, seq in ("seq:2027", 2027), ("2100", 2100), ("202701", 202701):
+        refused = await call("GET", f"/ledger?until={until}")
+        assert f"Seq {seq} does not exist yet" in refused.json["detail"]
 
 
 @pytest.mark.slow
@@ -342,9 +358,9 @@ async def test_invalid_input_is_rejected_with_its_cause(call):
         ("GET", f"/available/MUG?keep={2**63}", None, "an int from 0"),
         ("GET", "/levels?at=yesterday", None, "`at`"),
         ("GET", "/levels/MUG?at=2027-01-31", None, "time zone"),
-        ("GET", "/levels/MUG?at=999", None, "999"),
+        ("GET", "/levels/MUG?at=seq:999", None, "999"),
         ("GET", "/exports/levels?at=-1", None, "`at`"),
-        ("GET", "/exports/items?at=1", None, "only levels"),
+        ("GET", "/exports/items?at=seq:1", None, "only levels"),
         ("GET", "/ledger?until=2027-01-31T19:00+01:00", None, "%2B"),
     ):
         rejected = await call(method, path, body)

@@ -35,7 +35,8 @@ async def test_report_is_downloaded_in_the_visitors_language(shop):
 async def test_export_route_takes_a_period(shop):
     sale = await shop.client.purchase({"MUG": 2})
     await shop.client.purchase({"MUG": 1})
-    text = await shop.text(f"/exports/report?since={sale.seq}&until={sale.seq}&by_location=true")
+    seq = f"seq:{sale.seq}"
+    text = await shop.text(f"/exports/report?since={seq}&until={seq}&by_location=true")
     assert '"MUG","Blue mug","main","each",5,0,2,0,0,0,0,3\n' in text
 
 
@@ -47,16 +48,6 @@ async def test_export_route_states_its_period_and_warnings(shop):
     period = json.loads(headers["distinv-period"])
     assert (period["since"], period["time_zone"]) == ("2001-01-01T00:00:00+01:00", "UTC+01:00")
     assert headers["distinv-warning"].endswith("for_excel=true")
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("path", ["/ledger?since", "/levels/MUG?at", "/exports/report?until"])
-async def test_year_is_said_to_be_a_seq(shop, path):
-    warning = (await shop.get(f"{path}=2025")).headers["distinv-warning"]
-    assert "=2025 was read as seq 2025" in warning
-    advised = await shop.get(f"{path}={warning.rpartition('=')[2]}")
-    assert advised.status == 200
-    assert "distinv-warning" not in advised.headers
 
 
 async def test_page_states_the_period_and_the_zone(shop):
@@ -76,7 +67,7 @@ async def test_openapi_offers_a_seq_exactly_where_a_route_takes_one(shop):
             if name not in ("at", "since", "until"):
                 continue
             url = path.format(id=1, sku="MUG", what="levels" if name == "at" else "report")
-            takes_seq = (await shop.get(f"{url}?{name}=3")).status == 200
+            takes_seq = (await shop.get(f"{url}?{name}=seq:3")).status == 200
             assert ("seq" in parameter["description"]) == takes_seq, url
             assert ("a seq" in await shop.text(f"{url}?{name}=soon")) == takes_seq, url
             assert (await shop.get(f"{url}?{name}=2999-01-01T00:00Z")).status == 200
