@@ -2,27 +2,28 @@
 
 The servers start on the earlier release, with a store of that release's newest protocol. After the
 last upgrade, the cluster switches protocols if this code has a newer one, and the leader is killed
-with SIGKILL and restarted. A store from before protocol 4 also needs a migration, which converts
-its ledger and adds checksums. The kill must then interrupt it, and the load continues to its end.
+with SIGKILL and restarted. Throughout, a counter of each release sells through a till and a client.
 """
 
 from __future__ import annotations
 
 import argparse
 import io
+import json
 import os
 import random
 import sqlite3
 import sys
 import tarfile
-from contextlib import closing
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, closing
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from time import perf_counter
 from typing import Any
 
 import anyio
-from attrs import define, field, frozen
+from attrs import define, field
 
 from benchmarks.failures.rolling import wait_following
 from benchmarks.harness import maintenance
@@ -33,24 +34,21 @@ from benchmarks.harness.machine import REPOSITORY
 from benchmarks.harness.stores import arguments_of, servers_on, store_of
 from benchmarks.harness.workload import PLENTY, SKUS
 from distinv import InventoryClient
-from distinv.config import KEYS_MAX_BEFORE_PROTOCOL_3
 from distinv.errors import DistinvError
 from distinv.inventory.database.contents import read_state
 from distinv.inventory.database.schema import open_reader
 from distinv.runtime.snapshots import STORE_FILE
 from distinv.testing.processes import ServerProcess, ServerProcesses
 from distinv.testing.server_process import ServerFailed, wait_until
-from distinv.wire.versions import NEWEST_PROTOCOL, Since
+from distinv.wire.versions import NEWEST_PROTOCOL, OLDEST_ON_NETWORK
 
-RELEASE = "2a9a5a6"
+RELEASE = "7942bd67"
 CALLERS = 64
-SPARE_KEYS = 20_000
-"""Keys that the load may use before the switch. Protocols 1 and 2 limit the number of keys."""
 REPLAYS = 500
-"""Orders to send again in each check, from both the history and the load."""
+"""Orders to send again, from both the history and the load."""
 QUIET_S = 1.0
 TIMEOUT_S = 60.0
-MIGRATION_TIMEOUT_S = 900.0
+_COUNTER = Path(__file__).with_name("upgrade_counter.py")
 _LAUNCHER = """
 import runpy, sys
 sys.path.insert(0, sys.argv[sys.argv.index("--data") + 1] + ".release")
@@ -69,14 +67,11 @@ print(max(getattr(frame, "PROTOCOL_VERSIONS", None) or frame.SPEAKS))
 class Load:
     inventory: InventoryClient
     history: History
-    keyless: int
-    """Number of orders at the start of the history that have no key."""
-    switched: bool = False
     stopping: bool = False
     sent: int = 0
-    keyed: list[tuple[Order, int]] = field(factory=list)
-    """The acknowledged orders that have a key, with their seqs."""
-    keys: int = 0
+    acknowledged: list[tuple[Order, int]] = field(factory=list)
+    """The orders of the load, with their seqs."""
+    counter_sales: dict[str, int] = field(factory=dict)
     replayed: int = 0
     took_s: dict[str, list[float]] = field(factory=dict)
     """The latency of each call, by the phase in which it ended."""
@@ -87,27 +82,23 @@ class Load:
         while not self.stopping:
             self.sent += 1
             order = new_order(self.history.orders + self.sent, [random.choice(SKUS)])
-            # Spread the spare keys over the whole upgrade.
-            keys = self.switched or (self.sent % 10 == 0 and self.keys < SPARE_KEYS)
-            self.keys += keys
             sent_at = perf_counter()
             try:
-                receipt = await self.inventory.ship(**arguments_of(order, keys=keys))
+                receipt = await self.inventory.ship(**arguments_of(order))
             except DistinvError as error:
                 self.failed.append(f"{self.phase}: {type(error).__name__}: {error}")
                 await anyio.sleep(0.1)
                 continue
             self.took_s.setdefault(self.phase, []).append(perf_counter() - sent_at)
-            if keys and (not self.switched or self.sent % 100 == 0):
-                self.keyed.append((order, receipt.seq))
+            self.acknowledged.append((order, receipt.seq))
 
     async def replay(self) -> None:
         """Send earlier orders again. Each must return its original receipt."""
-        numbers = range(self.keyless, self.history.orders)
+        numbers = range(self.history.orders)
         numbers = numbers[:: max(1, len(numbers) // REPLAYS)]
         opening = len(SKUS) + 1  # The seqs before the first order stock the SKUs.
         past = [(past_order(number), opening + number + 1) for number in numbers]
-        earlier = iter(past + self.keyed[:: max(1, len(self.keyed) // REPLAYS)])
+        earlier = iter(past + self.acknowledged[:: max(1, len(self.acknowledged) // REPLAYS)])
 
         async def send_again() -> None:
             for order, seq in earlier:
@@ -122,10 +113,51 @@ class Load:
 
     async def check_stock(self) -> None:
         """Check that every order was shipped exactly once."""
-        shipped = sum([PLENTY - level.on_hand async for level in self.inventory.iter_levels()])
+        levels = self.inventory.iter_levels(prefix="SKU-")
+        shipped = sum([PLENTY - level.on_hand async for level in levels])
         ordered = self.history.orders * len(past_order(0).skus) + self.sent
         if shipped != ordered:
             self.failed.append(f"{shipped:,} units were shipped, but {ordered:,} were ordered")
+
+    async def check_counter(self, sku: str, sales: int) -> None:
+        """Check that each of a counter's sales of this item was booked exactly once."""
+        entries = self.inventory.iter_ledger(sku=sku)
+        references = {entry.reference async for entry in entries if entry.delta < 0}
+        level = await self.inventory.level(sku)
+        if len(references) != sales or not level.on_hand == level.available == PLENTY - sales:
+            self.failed.append(f"{sales:,} sales of {sku} left {len(references):,} and {level}")
+
+
+@asynccontextmanager
+async def selling(
+    name: str, package: Path, servers: ServerProcesses, load: Load
+) -> AsyncIterator[None]:
+    """Run a counter with the distinv in the directory `package`, and then check its sales."""
+    skus = f"{name}-till", f"{name}-client"
+    for sku in skus:
+        await load.inventory.put_item(sku)
+        await load.inventory.receive({sku: PLENTY})
+    addresses = [str(server.place.bind) for server in servers.servers]
+    command = [sys.executable, "-P", str(_COUNTER), name, servers.cluster, *addresses]
+    environment = {"PYTHONPATH": str(package)}
+    async with await anyio.open_process(
+        command, env=environment, cwd=servers.directory, stderr=None
+    ) as counter:
+        assert counter.stdin is not None
+        assert counter.stdout is not None
+        await anext(counter.stdout, None)  # It says that it is open.
+        yield
+        await counter.stdin.aclose()
+        output = b"".join([chunk async for chunk in counter.stdout])
+    if counter.returncode:
+        load.failed.append(f"the counter {name} exited with status {counter.returncode}")
+        return
+    result = json.loads(output)
+    if not Path(result["package"]).is_relative_to(package):
+        load.failed.append(f"the counter {name} ran {result['package']}")
+    load.counter_sales[name] = result["sales"]
+    for sku in skus:
+        await load.check_counter(sku, result["sales"])
 
 
 async def extract(release: str, target: Path) -> None:
@@ -149,86 +181,39 @@ async def protocol_of(release: Path) -> int:
     return int(done.stdout)
 
 
-def needs_migration(protocol: int) -> bool:
-    """Return whether servers rewrite a store of this protocol in the background after a switch."""
-    return protocol < Since.ROW_CHECKSUMS
-
-
-@frozen
-class Progress:
-    """The state of the migration in one server's store."""
-
-    protocol: int
-    rows_left: int
-    """Number of ledger rows in the old format."""
-    tables_left: int
-    """Number of tables in which some rows lack a checksum."""
-
-    @property
-    def is_done(self) -> bool:
-        return not (self.rows_left or self.tables_left)
-
-
-def progress(server: ServerProcess) -> Progress:
+def stored_protocol(server: ServerProcess) -> int:
     try:
         with closing(open_reader(str(server.data_dir / STORE_FILE))) as store:
-            state = read_state(store)
-            (oldest,) = store.execute("SELECT min(seq) FROM ledger").fetchone()
+            return read_state(store).protocol
     except sqlite3.Error as error:
         raise ServerFailed(f"cannot read the store of {server.name}: {error}") from error
-    last = state.seq if state.indexed_after is None else state.indexed_after
-    return Progress(
-        state.protocol,
-        rows_left=0 if oldest is None else max(0, last - oldest + 1),
-        tables_left=sum(not each.complete for each in (state.summaries or {}).values()),
-    )
 
 
-async def upgrade(servers: ServerProcesses, load: Load) -> dict[str, Any]:
-    """Take the cluster through all phases, and return what happened."""
+async def upgrade(servers: ServerProcesses, load: Load) -> list[int]:
+    """Take the cluster through all phases, and return its protocol before and after."""
     await anyio.sleep(2 * QUIET_S)
-    before = progress(servers.servers[0]).protocol
+    before = stored_protocol(servers.servers[0])
     load.phase = "restarts"
     for server in servers.servers:
         await server.stop(TIMEOUT_S)
         Path(f"{server.data_dir}.release").unlink()
         await server.start(TIMEOUT_S)
-        # A short migration could end during the wait for the last server.
-        if server is not servers.servers[-1] or not needs_migration(before):
-            await wait_following(servers, server)
+        await wait_following(servers, server)
+        await anyio.sleep(2 * QUIET_S)
     load.phase = "switch"
     await wait_until(
-        lambda: all(progress(each).protocol == NEWEST_PROTOCOL for each in servers.servers),
+        lambda: all(stored_protocol(each) == NEWEST_PROTOCOL for each in servers.servers),
         TIMEOUT_S,
         "the cluster did not switch to the newest protocol",
     )
-    load.switched, began = True, perf_counter()
     leader = await leader_of(servers, load.inventory)
     load.phase = "leader killed"
     await leader.kill()
-    killed = progress(leader)
-    if needs_migration(before) and killed.is_done:
-        load.failed.append("the migration ended before the kill; use more --orders")
     await leader.start(TIMEOUT_S)
     await wait_following(servers, leader)
-    load.phase = "migration" if needs_migration(before) else "upgraded"
-    await load.replay()
-    with anyio.move_on_after(MIGRATION_TIMEOUT_S) as waiting:
-        while not all(progress(each).is_done for each in servers.servers):
-            for server in servers.servers:
-                server.check()
-            await anyio.sleep(QUIET_S)
-    if waiting.cancelled_caught:
-        load.failed.append(f"the migration did not end within {MIGRATION_TIMEOUT_S:g} s")
-    migration_s = round(perf_counter() - began)
     load.phase = "upgraded"
     await load.replay()
-    return {
-        "protocols": [before, progress(leader).protocol],
-        "left": killed.rows_left,
-        "tables_left": killed.tables_left,
-        "migration_s": migration_s,
-    }
+    return [before, stored_protocol(leader)]
 
 
 async def measure(options: argparse.Namespace) -> dict[str, Any]:
@@ -239,19 +224,22 @@ async def measure(options: argparse.Namespace) -> dict[str, Any]:
         for number in (1, 2, 3):
             (directory / f"server-{number}.release").symlink_to("release")
         protocol = await protocol_of(directory / "release")
-        keyless = 0
-        if protocol < Since.INDEXES:
-            keyless = max(0, history.orders + SPARE_KEYS - KEYS_MAX_BEFORE_PROTOCOL_3)
-        store = store_of(history, protocol, keyless)
+        if protocol < OLDEST_ON_NETWORK:
+            raise ServerFailed(f"a rolling upgrade needs protocol {OLDEST_ON_NETWORK} or later")
+        store = store_of(history, protocol)
         async with (
             servers_on(store, 3, directory, program=("-c", _LAUNCHER)) as servers,
             servers.client("shop") as inventory,
         ):
-            load = Load(inventory, history, keyless)
-            async with anyio.create_task_group() as group:
+            load = Load(inventory, history)
+            async with (
+                selling("earlier", directory / "release", servers, load),
+                selling("current", REPOSITORY, servers, load),
+                anyio.create_task_group() as group,
+            ):
                 for _ in range(CALLERS):
                     group.start_soon(load.call)
-                found = await upgrade(servers, load)
+                protocols = await upgrade(servers, load)
                 load.stopping = True
             await load.check_stock()
             statuses = await servers.wait_converged(TIMEOUT_S)
@@ -259,11 +247,11 @@ async def measure(options: argparse.Namespace) -> dict[str, Any]:
             for server in servers.servers:
                 group.start_soon(maintenance.run, "verify", server.data_dir)
     return {
-        "upgrade": found
-        | {
+        "upgrade": {
+            "protocols": protocols,
             "release": options.release,
             "history": history.orders,
-            "keys": [history.orders - keyless, history.orders - keyless + load.keys],
+            "counter_sales": load.counter_sales,
             "replayed": load.replayed,
             "phases": {
                 name: {
@@ -291,17 +279,10 @@ def show(found: dict[str, Any]) -> None:
     print(
         f"Upgrade from {data['release']} with {data['history']:,} orders in the store and "
         f"{CALLERS} callers.\n"
-        f"Protocol: {data['protocols'][0]} before, {data['protocols'][1]} after. "
-        f"Live keys: {data['keys'][0]:,} before, {data['keys'][1]:,} after."
+        f"Protocol: {data['protocols'][0]} before, {data['protocols'][1]} after."
     )
-    if needs_migration(data["protocols"][0]):
-        print(
-            f"The leader was killed with {data['left']:,} ledger rows left to migrate, and "
-            f"{data['tables_left']} tables without complete checksums.\n"
-            f"The migration took {data['migration_s']:,} s."
-        )
-    else:
-        print("The store needed no migration. The leader was killed after the last restart.")
+    for name, sales in data["counter_sales"].items():
+        print(f"The till and the client of the {name} release made {sales:,} sales each.")
     print(
         f"{data['replayed']:,} earlier orders were sent again. Failed calls and checks: "
         f"{data['failed_count']}.\n"

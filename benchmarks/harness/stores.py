@@ -54,10 +54,10 @@ class Shop:
         self._run([calls.put_item(sku) for sku in SKUS])
         self._run([calls.receive(dict.fromkeys(SKUS, PLENTY))])
 
-    def sell(self, numbers: range, lines: int = LINES, *, keys: bool = True) -> None:
+    def sell(self, numbers: range, lines: int = LINES) -> None:
         """Ship the past orders with these numbers."""
         for orders in _batches(numbers, lines):
-            self._run([calls.ship(**arguments_of(order, keys=keys)) for order in orders])
+            self._run([calls.ship(**arguments_of(order)) for order in orders])
 
     def check_out(self, carts: int) -> None:
         """Reserve, commit and fulfill the store's first carts."""
@@ -100,21 +100,18 @@ def _batches(numbers: range, lines: int) -> Iterator[list[Order]]:
         yield [past_order(number, lines) for number in numbers[first : first + BATCH]]
 
 
-def arguments_of(order: Order, *, keys: bool = True) -> dict[str, Any]:
+def arguments_of(order: Order) -> dict[str, Any]:
     """Return the arguments of `ship` or `reserve` for an order."""
     return {
         "lines": dict.fromkeys(order.skus, 1),
         "reference": order.reference,
-        "idempotency_key": order.key if keys else None,
+        "idempotency_key": order.key,
     }
 
 
-def store_of(history: History, protocol: int = NEWEST_PROTOCOL, keyless: int = 0) -> Path:
-    """Return the cached store with this history, and build it if it is missing.
-
-    The first `keyless` orders have no key.
-    """
-    return _build(_cached(history, f"{protocol}-{keyless}"), history, protocol, keyless)
+def store_of(history: History, protocol: int = NEWEST_PROTOCOL) -> Path:
+    """Return the cached store with this history, and build it if it is missing."""
+    return _build(_cached(history, str(protocol)), history, protocol)
 
 
 def lasting_store_of(history: History) -> Path:
@@ -124,14 +121,13 @@ def lasting_store_of(history: History) -> Path:
     """
     week = date.today().strftime("%G-W%V")
     path = history.path(f"distinv-{week}-{NEWEST_PROTOCOL}", [Path(schema.__file__)])
-    return _build(path, history, NEWEST_PROTOCOL, keyless=0)
+    return _build(path, history, NEWEST_PROTOCOL)
 
 
-def _build(path: Path, history: History, protocol: int, keyless: int) -> Path:
+def _build(path: Path, history: History, protocol: int) -> Path:
     if not path.exists():
         with building(path) as partial, closing(Shop(partial / STORE_FILE, protocol)) as shop:
-            shop.sell(range(keyless), keys=False)
-            shop.sell(range(keyless, history.orders))
+            shop.sell(range(history.orders))
     return path / STORE_FILE
 
 
