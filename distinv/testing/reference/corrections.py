@@ -38,7 +38,7 @@ def book_correction(state: State, reversal: Reversal) -> None:
         _check_distinct_from_whole(state, reversal, key)
         outcomes[key] = outcome(state, key, correcting_events(state, reversal, key, has_counts))
         if state.protocol >= Since.ABSORBING_OVERWRITES:
-            mistakes = _events_of(state, reversal.seq, key)
+            mistakes = events_of(state, reversal.seq, key)
             outcomes[key] = with_overwrites(state, key, reversal.seq, mistakes, outcomes[key])
         if outcomes[key].is_overwritten and outcomes[key].delta:
             # Nobody knows whether the later `set_on_hand` has already made up for the mistake.
@@ -62,7 +62,7 @@ def _may_fall_short(state: State, reversal: Reversal, key: LevelKey) -> bool:
     return bool(matching(reversal.original.entries, kind="shortfall", sku=sku, location=location))
 
 
-def _events_of(state: State, seq: int, key: LevelKey) -> list[Event]:
+def events_of(state: State, seq: int, key: LevelKey) -> list[Event]:
     """Return the events of a command at one level, as the store knows them."""
     booking = next(booking for booking in state.bookings[key] if booking.seq == seq)
     return [readable(state, event) for event in booking.events]
@@ -80,7 +80,7 @@ def _check_distinct_from_whole(state: State, reversal: Reversal, key: LevelKey) 
         return
     if all(reversal.wanted.get(part) == sizes[part] for part in parts):
         return
-    events = _events_of(state, reversal.seq, key)
+    events = events_of(state, reversal.seq, key)
     if reversal.deltas[key] != -sum(event.delta for event in events):
         return
     movements = [event for event in events if event.delta]
@@ -97,7 +97,7 @@ def correcting_events(
     A whole correction mirrors each event of the mistake. A partial one is a single movement.
     """
     delta = reversal.deltas[key]
-    mistakes = _events_of(state, reversal.seq, key)[::-1]  # The last one is undone first.
+    mistakes = events_of(state, reversal.seq, key)[::-1]  # The last one is undone first.
     link = Correction(reversal.seq, state.instant(), has_counts)
     mirrored = [_mirrored(mistake, link) for mistake in mistakes]
     excess = delta - sum(event.delta for event in mirrored)

@@ -5,7 +5,7 @@ An overwrite sets a level without being a count. Only the importer and older cli
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 
 from distinv.testing.reference import allowances
 from distinv.testing.reference.history import readable
@@ -41,9 +41,9 @@ def with_overwrites(
     return outcome
 
 
-def check_not_overwritten(state: State, keys: Iterable[LevelKey], seq: int) -> None:
-    """Reject if one of these levels has been overwritten since the command at `seq`."""
-    if any(_last_overwrite(state, key) > seq for key in keys):
+def check_not_overwritten(state: State, key: LevelKey, seq: int) -> None:
+    """Reject if a level has been overwritten since the command at `seq`."""
+    if _last_overwrite(state, key) > seq:
         raise Rejection("rejected")
 
 

@@ -8,14 +8,13 @@
 from __future__ import annotations
 
 from distinv.testing.reference import allowances
-from distinv.testing.reference.corrections import book_correction, reverses_counts
+from distinv.testing.reference.corrections import book_correction, events_of, reverses_counts
 from distinv.testing.reference.counting import book, uncounted
 from distinv.testing.reference.declarations import (
     Draw,
     Operation,
     command,
     is_movement_kind,
-    is_sale_kind,
 )
 from distinv.testing.reference.overwrites import check_not_overwritten
 from distinv.testing.reference.quantities import Lines, Part, negated, nonzero
@@ -29,7 +28,6 @@ from distinv.testing.reference.undoing import give_back
 from distinv.wire.versions import Since
 
 _CLEAR_REASONS = ("returned", "correction", "cancelled", "canceled")
-_OTHER_MOVEMENTS = ("receive", "adjust", "transfer")
 
 
 def _draw_reversal(draw: Draw, state: State) -> Row:
@@ -71,16 +69,16 @@ def reverse(
     if allowances.is_pure_sale(original) and state.about["reason"] == "returned":
         _withdraw_plain_reversal(state, seq, lines)
     reversal = plan_reversal(state, seq, lines, location, restock)
+    moves_goods = reversal.is_movement and not reverses_counts(reversal)  # No count is returned.
     if state.protocol >= Since.REASON_AFTER_COUNT:
         if reversal.of_sale:
-            is_clear = location is not None or not restock or bool(lines and not given_reason)
+            is_return = location is not None or not restock or (lines and not given_reason)
+            is_clear = is_return or given_reason.lower() in _CLEAR_REASONS
         else:
-            is_clear = not given_reason or reversal.is_movement or reverses_counts(reversal)
-        if not is_clear and given_reason.lower() not in _CLEAR_REASONS:
-            _check_not_counted(state, reversal)
-            if not reversal.is_movement:
-                check_not_overwritten(state, reversal.deltas, reversal.seq)
-    if reversal.is_movement and not reverses_counts(reversal):  # A count cannot be returned.
+            is_clear = moves_goods or state.about["reason"] == "correction"
+        if not is_clear:
+            _check_not_counted(state, reversal, moves_goods)
+    if moves_goods:
         cover_or_check(state, uncounted(state, negated(reversal.deltas)))
         book(state, reversal.deltas)
     else:
@@ -92,18 +90,15 @@ def reverse(
     give_back(state, seq, reversal.left_before, reversal.left_after)
 
 
-def _check_not_counted(state: State, reversal: Reversal) -> None:
-    """Reject if an applied count or an open stocktake line has seen one of the movements."""
-    operations = reversal.original.operations
+def _check_not_counted(state: State, reversal: Reversal, moves_goods: bool) -> None:
+    """Reject if a count has seen one of the movements, or an overwrite absorbs its correction."""
     for key in reversal.deltas:
-        booking = next(booking for booking in state.bookings[key] if booking.seq == reversal.seq)
-        for event in booking.events:
-            if event.corrects or event.overwrites:
-                continue
-            kind = operations[int(event.instants[0].step) - 1]["kind"]
-            is_meant = is_sale_kind(kind) if reversal.of_sale else kind in _OTHER_MOVEMENTS
-            if is_meant and is_seen_by_any_count(state, key, event):
-                raise Rejection("rejected")
+        events = events_of(state, reversal.seq, key)
+        movements = [event for event in events if event.delta and not event.overwrites]
+        if any(is_seen_by_any_count(state, key, event) for event in movements):
+            raise Rejection("rejected")
+        if movements and not moves_goods:
+            check_not_overwritten(state, key, reversal.seq)
 
 
 def _note_origin(state: State, origin: Origin) -> None:

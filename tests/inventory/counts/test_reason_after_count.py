@@ -62,14 +62,39 @@ def test_reverse_needs_no_reason_if_no_valid_count_contains_the_sale(history, op
     assert history.mugs() == 10
 
 
+OTHER_COMMANDS = {
+    "delivery": lambda _: [receive(5)],
+    "adjustment": lambda _: [calls.adjust({"MUG": -5})],
+    "transfer": lambda _: [calls.transfer({"MUG": 5}, "main", "back")],
+    "correction": lambda history: [reverse(history.run(receive(5)))],
+    "return": lambda history: [reverse(history.run(sell(5)), reason="returned")],
+    "count of another item": lambda _: [receive(5), count(7, sku="CUP")],
+    "sale and another delivery": lambda _: [sell(5), calls.receive({"CUP": 2})],
+}
+
+
+@pytest.mark.parametrize("reason", ["sent back", "cancelled"])
 @pytest.mark.parametrize("figure", [count, overwrite])
-@pytest.mark.parametrize(
-    "movement", [receive(5), calls.adjust({"MUG": -5}), calls.transfer({"MUG": 5}, "main", "back")]
-)
-def test_own_words_do_not_say_whether_other_counted_goods_went_back(history, movement, figure):
-    seq = history.run(movement)
+@pytest.mark.parametrize("command", OTHER_COMMANDS)
+def test_own_words_do_not_say_whether_other_goods_went_back(history, command, figure, reason):
+    seq = history.run(*OTHER_COMMANDS[command](history))
     history.run(figure(8))
-    assert history.rejection(reverse(seq, 2, reason="sent back")) == Reason.REASON_UNCLEAR
+    assert history.rejection(reverse(seq, reason=reason)) == Reason.REASON_UNCLEAR
+    history.run(reverse(seq, reason="correction"))
+    assert history.mugs() == 8
+
+
+def test_counted_goods_cannot_be_returned_by_reversing_a_command_that_also_counts(history):
+    seq = history.run(receive(5), count(7, sku="CUP"))
+    history.run(count(8))
+    assert history.rejection(reverse(seq, 2, reason="returned")) == Reason.REASON_UNCLEAR
+
+
+@pytest.mark.parametrize("figure", [count, overwrite])
+def test_own_words_can_reverse_a_figure_that_a_count_has_followed(history, figure):
+    wrong_figure = history.run(figure(3))
+    history.run(count(8))
+    history.run(reverse(wrong_figure, reason="typo"))
     assert history.mugs() == 8
 
 

@@ -308,7 +308,7 @@ def test_count_is_corrected_in_parts(shop, report):
 def test_command_with_a_count_is_corrected_whatever_the_reason(shop, report):
     shop.receive({"A": 10})
     counting = calls.set_on_hand("A", 7, reason="count", force=True)
-    mistake = shop.execute([calls.purchase({"A": 2}), counting])
+    mistake = shop.execute([counting, calls.purchase({"A": 2})])
     shop.wait(DAY_S)
     shop.reverse(mistake, reason="returned")
     assert report(shop, until=mistake.at) == report(shop) == row(received=10, closing=10)
