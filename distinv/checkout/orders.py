@@ -10,7 +10,6 @@ from attrs import Factory, evolve, frozen
 
 from distinv.api import paging
 from distinv.api.backend import Backend
-from distinv.api.checkout_references import CHECKOUT_PREFIX
 from distinv.api.memos import WithMemo, list_with_memos
 from distinv.checkout.baskets import (
     Basket,
@@ -24,6 +23,7 @@ from distinv.checkout.baskets import (
 )
 from distinv.checkout.memo import Dispute, Memo
 from distinv.checkout.order_ledger import OrderLedger, read_ledger, undone_lines
+from distinv.inventory.protocol.checkout_references import CHECKOUT_PREFIX
 from distinv.model import Line, Receipt, Reservation
 
 

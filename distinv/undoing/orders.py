@@ -8,10 +8,10 @@ from __future__ import annotations
 import shlex
 from collections.abc import Iterator
 
-from distinv.api.checkout_references import CHECKOUT_PREFIX
 from distinv.api.history.commands import PastCommand, PastEffect
 from distinv.api.till_references import is_of_till
 from distinv.files.booking.marks import sender_of
+from distinv.inventory.protocol.checkout_references import CHECKOUT_PREFIX
 from distinv.inventory.protocol.kinds import RESERVING, Kind
 from distinv.inventory.protocol.level_key import LevelKey
 from distinv.inventory.protocol.outcomes import CountState, ReservationRow, State

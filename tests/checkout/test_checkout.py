@@ -108,7 +108,7 @@ def test_ship_counts_earlier_parcels(store, checkout):
 
 def test_ship_takes_goods_again_that_were_released_by_hand(store, checkout):
     checkout.reserve(1, VASE)
-    store.release(1)
+    store.execute([calls.amend(1, VASE), calls.release(1)])  # Release 1.1 needed no `amend`.
     checkout.reserve(2, VASE)
     with pytest.raises(InsufficientStock):
         checkout.ship(1, VASE)

@@ -28,7 +28,6 @@ INDIRECT = {
 }
 """Methods that no handler calls, and the subcommand that does their job."""
 LOCAL = {
-    **{name: ["force"] for name in ("amend", "commit", "release", "fulfill")},
     "locations": ["if_missing"],
     "ledger": ["file"],
     "resolve": ["all"],
@@ -65,7 +64,6 @@ def _no_network(monkeypatch):
         return {}
 
     monkeypatch.setattr("distinv.cli.inventory.lines._find_items", no_items)
-    monkeypatch.setattr("distinv.cli.inventory.reservations._refuse_order_of_checkout", None)
     monkeypatch.setattr("distinv.cli.inventory.handlers.uuid4", lambda: "generated")
 
 

@@ -1,4 +1,4 @@
-"""The manual's job for backorders leaves checkouts their reservations and their goods."""
+"""The manual's job for backorders leaves checkouts and imports their orders and their goods."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from documents import DOCS, blocks
 
 from distinv import InventoryStore
 
-REFERENCES = ["checkout:web:1", "order-2", None]
+REFERENCES = ["checkout:web:1", "order-2", None, "order-4"]
 
 
 @pytest.mark.parametrize(
@@ -15,10 +15,11 @@ REFERENCES = ["checkout:web:1", "order-2", None]
     [
         (1, []),
         (2, ["order-2"]),
-        (3, ["order-2", None]),
+        (3, ["order-2"]),
+        (4, ["order-2", "order-4"]),
     ],
 )
-def test_commit_backorders_serves_only_ordinary_orders(delivered, expected):
+def test_commit_backorders_serves_only_its_own_orders(delivered, expected):
     page = blocks(DOCS / "use/orders.md")
     (job,) = [block for block in page if "def commit_backorders(" in block.text]
     commit_backorders = job.execute()["commit_backorders"]
@@ -28,5 +29,5 @@ def test_commit_backorders_serves_only_ordinary_orders(delivered, expected):
             store.backorder({"LAMP": 1}, reference=reference)
         store.receive({"LAMP": delivered})
         for _ in range(2):
-            commit_backorders(store)
+            commit_backorders(store, "order-")
             assert [order.reference for order in store.iter_reservations("committed")] == expected

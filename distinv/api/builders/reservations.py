@@ -101,8 +101,8 @@ def backorder(
     The signal is repeated if the goods are taken away and come back, or if the order is changed and
     is still ready.
 
-    A job that serves backorders must skip references that start with `distinv-till:` or
-    `checkout:`, because a `Till` or a `Checkout` completes its own.
+    A job that serves backorders must leave those of a `Till`, a `Checkout` or an import alone,
+    because they complete their own.
 
     Args:
         lines: Quantities to order, as a mapping from SKU to quantity, a `Line`, or a sequence of

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import argparse
 import sys
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any
 from uuid import uuid4
 
@@ -71,21 +71,18 @@ def call(
     *,
     typed: Sequence[TypedLine] = (),
     with_lines: Callable[[list[Line]], dict[str, Any]] = _as_lines,
-    check: Callable[[argparse.Namespace, InventoryClient], Awaitable[None]] | None = None,
     **more: Any,
 ) -> Any:
     """Connect, call a method with the options and `more` arguments, and return its result.
 
     `typed` has the user's SKU=QUANTITY arguments, if they are not in `options.lines`. `with_lines`
-    turns them into arguments of the method. `check` can refuse the call before it is sent.
+    turns them into arguments of the method.
     """
     arguments = arguments_of(options, method) | more
     typed = typed or [parse_line(text) for text in getattr(options, "lines", ())]
 
     async def send(client: InventoryClient) -> Any:
         options.is_unsent = True
-        if check is not None:
-            await check(options, client)
         lines = await convert_lines(options, client, typed) if typed else []
         arguments.update(with_lines(lines))
         options.is_unsent = False

@@ -27,17 +27,9 @@ from distinv.cli.inventory.tables import (
 from distinv.cli.options import Commands, count, duration, row_count, whole
 from distinv.cli.output import print_json, say
 from distinv.cli.problems import DONE
-from distinv.errors import (
-    DistinvError,
-    InsufficientStock,
-    PermissionDenied,
-    QuantityExceeded,
-    Rejected,
-    StaleVersion,
-)
+from distinv.errors import DistinvError, InsufficientStock, QuantityExceeded, StaleVersion
 
 if TYPE_CHECKING:
-    from distinv.client.client import InventoryClient
     from distinv.model import Line, Reservation
 
 _STILL_WAITING = (
@@ -96,17 +88,17 @@ def _add_orders(commands: Commands) -> None:
 
 
 def _add_changes(commands: Commands) -> None:
-    amend, extend, commit, release, fulfill = parsers = [
+    amend, extend, _, release, fulfill = parsers = [
         add_command(commands, name, run, text, advice=_ADVICE.get(name))
         for name, run, text in (
-            ("amend", partial(_change, "amend"), "replace the open lines of a reservation"),
+            ("amend", sends("amend", _show), "replace the open lines of a reservation"),
             ("extend", sends("extend", _show), "extend the deadline of a reservation"),
             (
                 "commit",
-                partial(_change, "commit"),
+                sends("commit", _show),
                 "commit a reservation, so that it no longer expires",
             ),
-            ("release", partial(_change, "release"), "cancel all or part of a reservation"),
+            ("release", sends("release", _show), "cancel all or part of a reservation"),
             ("fulfill", _fulfill, "ship all or part of a reservation"),
         )
     ]
@@ -127,10 +119,6 @@ def _add_changes(commands: Commands) -> None:
         add_lines(parser, text, required=False)
     add_happened(fulfill)
     add_timing(fulfill)
-    for parser in amend, commit, release, fulfill:
-        parser.add_argument(
-            "--force", action="store_true", help="change even an order that a Checkout manages"
-        )
     for parser in parsers:
         add_metadata(parser)
 
@@ -162,29 +150,6 @@ def _add_ttl(parser: argparse._ActionsContainer) -> None:
     )
 
 
-async def _refuse_order_of_checkout(options: argparse.Namespace, client: InventoryClient) -> None:
-    """Protect an order whose shop would not learn of the change. References never change."""
-    from distinv.api.checkout_references import is_of_checkout
-
-    if options.force:
-        return
-    try:
-        order = await client.get_reservation(options.reservation)
-    except PermissionDenied as error:
-        error.add_note("Add --force to skip the check whether a Checkout manages this order.")
-        raise
-    is_open = order.state in ("held", "committed", "waiting")
-    if is_open and is_of_checkout(order.reference):
-        raise Rejected(
-            f"A Checkout manages reservation {order.id}, as {order.reference!r}. Ship, change or "
-            "cancel the order in its shop. If that shop no longer runs, add --force."
-        )
-
-
-def _change(method: str, options: argparse.Namespace) -> int:
-    return _show(options, call(options, method, check=_refuse_order_of_checkout))
-
-
 def _fulfill(options: argparse.Namespace) -> int:
     from attrs import evolve
 
@@ -196,7 +161,7 @@ def _fulfill(options: argparse.Namespace) -> int:
         return {"ops": [operation]}
 
     # Unlike `fulfill`, `execute` returns a receipt, with the levels and the late movements.
-    receipt = call(options, "execute", with_lines=shipment, check=_refuse_order_of_checkout)
+    receipt = call(options, "execute", with_lines=shipment)
     reservation = evolve(receipt.reservations[-1], replayed=receipt.replayed)
     if options.json:
         details = {"already_counted": receipt.already_counted, "short_levels": receipt.short_levels}

@@ -6,6 +6,7 @@ as a backorder. Its `lines` are the open units, and `fulfilled` the units that h
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Sequence
 from typing import Any
@@ -36,6 +37,7 @@ from distinv.testing.reference.rows import Row, matching
 from distinv.testing.reference.shortfalls import cover
 from distinv.testing.reference.sourcing import allocate, draw_sourced_order
 from distinv.testing.reference.state import State
+from distinv.wire.versions import Since
 
 _STATES = ("held", "committed", "waiting", "fulfilled", "released", "expired")
 
@@ -119,6 +121,8 @@ def amend(
     before = quantities_of(row["lines"])
     after = placed(sums(lines, location or NO_LOCATION), before, _default_location(row))
     changes = added(negated(before), after)
+    if any(changes.values()):
+        _check_may_change(state, row)
     state.check_known(changes)
     increases = {key: more for key, more in changes.items() if more > 0}
     if row["state"] == "waiting":
@@ -181,6 +185,7 @@ def commit(state: State, reservation: int) -> Row:
     row = _open_reservation(state, reservation)
     if row["state"] == "committed":
         return state.report("reservations", row)
+    _check_may_change(state, row)
     wanted = quantities_of(row["lines"])
     _check_arrived(state, row, wanted)
     return _put(state, row, wanted, state="committed", expires_at=None)
@@ -208,6 +213,7 @@ def release(
         raise Rejection("rejected")
     if lines is not None:
         row = _open_reservation(state, reservation)
+        _check_may_change(state, row)
         # The least preferred locations are released first.
         part = _named_units(row, lines, row["lines"][::-1])
         return _put(state, row, part, **_without(row, part, "released"))
@@ -216,6 +222,7 @@ def release(
         raise Rejection("reservation_closed", state="fulfilled")
     if row["state"] in ("released", "expired"):
         return state.report("reservations", row)  # The units are free already, as the caller wants.
+    _check_may_change(state, row)
     return end(state, row, "released")
 
 
@@ -223,6 +230,7 @@ def release(
 def fulfill(state: State, reservation: int, lines: Lines | None = None) -> Row:
     """Ship some open units of a reservation, or all of them."""
     row = _open_reservation(state, reservation)
+    _check_may_change(state, row)
     if lines is None:
         part = quantities_of(row["lines"])
     else:
@@ -310,6 +318,14 @@ def _without(row: Row, part: Quantities, last_state: str) -> Row:
     if rest:
         return {"lines": lines_of(rest)}
     return {"lines": [], "state": last_state, "expires_at": None}
+
+
+def _check_may_change(state: State, row: Row) -> None:
+    """Reject a request for a checkout's order, unless the command has already amended that."""
+    is_order = row["state"] != "held" and re.match("checkout:[^:]*:", row["reference"] or "")
+    is_foreign_request = row["version"] != state.seq and not state.has_happened
+    if is_order and is_foreign_request and state.protocol >= Since.CHECKOUT_ORDERS:
+        raise Rejection("rejected")
 
 
 def _check_may_wait(state: State, wanted: Quantities, at_most: int | None) -> None:

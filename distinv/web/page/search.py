@@ -14,8 +14,8 @@ from functools import partial
 from string import digits
 from typing import TypeAlias, TypeVar
 
-from distinv.api.checkout_references import CHECKOUT_PREFIX
 from distinv.errors import InvalidSku
+from distinv.inventory.protocol.checkout_references import CHECKOUT_PREFIX
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import Cursor, LedgerEntry, Page, Reservation
 from distinv.web.page.language import FormError

@@ -156,15 +156,14 @@ def test_reserve_fails_if_it_replays_a_released_reservation(shop: CommandLine) -
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("command", ["release", "fulfill", "commit", "amend"])
-def test_order_of_a_checkout_is_changed_only_with_force(shop: CommandLine, command: str) -> None:
+@pytest.mark.parametrize("command", ["release", "fulfill", "amend"])
+def test_order_of_a_checkout_is_refused(shop: CommandLine, command: str) -> None:
     sku = f"managed-{command}"
     stocked(shop, sku)
-    number = reserved(shop, f"{sku}=2", "--reference", f"checkout:web:{command}")
+    number = reserved(shop, f"{sku}=2", "--reference", f"checkout:web:{command}", "--commit")
     version = shop("reservations", number, "--json").json["version"]
     words = [command, number, *([f"{sku}=1"] if command == "amend" else [])]
     refused = shop(*words)
     assert refused.status == 1
-    assert "add --force" in refused.err
+    assert "A Checkout manages" in refused.err
     assert shop("reservations", number, "--json").json["version"] == version
-    assert shop(*words, "--force", "--json").json["version"] > version

@@ -5,4 +5,6 @@ CHECKOUT_PREFIX = "checkout:"
 
 
 def is_of_checkout(reference: str | None) -> bool:
-    return reference is not None and reference.startswith(CHECKOUT_PREFIX)
+    if reference is None or not reference.startswith(CHECKOUT_PREFIX):
+        return False
+    return ":" in reference.removeprefix(CHECKOUT_PREFIX)
