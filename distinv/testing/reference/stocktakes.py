@@ -358,5 +358,8 @@ def list_uncounted(state: State, count: int, prefix: str = "") -> list[Row]:
     stocktake = get_count(state, count)
     counted_skus = {line["sku"] for line in stocktake["lines"]}
     levels = list_levels(state, prefix, stocktake["location"])
+    needs_several = sum(1 for row in levels if row["on_hand"]) > state.limits.lines_per_command
+    if needs_several and not prefix and state.last_ids["counts"] > 1:
+        raise Rejection("invalid_request")
     uncounted = [row for row in levels if row["sku"] not in counted_skus]
     return [row for row in uncounted if row["on_hand"] or row["shortfall"]]

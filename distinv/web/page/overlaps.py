@@ -2,7 +2,8 @@
 
 A device is asked at its first overlap in a stocktake, and its answer then applies to the other
 items too. Its further scans of an item always add. A total for a line that the device shares with
-others is asked about each time, because it may correct one shelf or cover all of them.
+others is asked about each time, because it may correct one shelf or cover all of them. So is a
+total for a line with scanned kits, because it may mean only the loose units.
 """
 
 from __future__ import annotations
@@ -23,6 +24,8 @@ from distinv.web.page.visit import Visit
 # The answers, as values of the field `overlap`.
 SHELF = "shelf"
 RECOUNT = "recount"
+KIT_SCAN = "scan of a kit"
+"""The reason of such a command. The history has only the kit's parts."""
 _UNKNOWN_DEVICE = "unknown"
 
 
@@ -50,18 +53,30 @@ class Overlap(FormError):
 
 
 @frozen
+class _Addition:
+    device: str
+    reason: str
+
+
+@frozen
 class OthersCounts:
     """The lines with other devices' units that an entry would add to or replace."""
 
     lines: list[CountLineRow]
     is_shared: bool = False
     """Whether the lines also have units of this device."""
+    has_kits: bool = False
+    """Whether a total would replace scanned kits in a line that has units of this device."""
+
+    @property
+    def _is_like_other_items(self) -> bool:
+        return not (self.is_shared or self.has_kits)
 
     def answer(self, visit: Visit) -> str:
         """Return the answer that applies to the entry, or "" if there is none."""
         if given := given_answer(visit):
             return given
-        if self.lines and not self.is_shared:
+        if self.lines and self._is_like_other_items:
             return remembered_answer(visit)
         return ""
 
@@ -71,7 +86,12 @@ class OthersCounts:
             f"{_.number(line.counted, visit.item(line.sku))} × {visit.name_of(line.sku)}"
             for line in self.lines
         )
-        if self.is_shared:
+        if self.has_kits:
+            sentences = [
+                _("The count of {counts} includes cases or sets.", counts=counts),
+                _("Is this another shelf, or a recount of all shelves?"),
+            ]
+        elif self.is_shared:
             sentences = [
                 _("You and others have counted {counts} in all.", counts=counts),
                 _("Is this another shelf, or a recount of all shelves?"),
@@ -82,7 +102,7 @@ class OthersCounts:
                 _("Is this another shelf, or a recount?"),
                 _("Your answer also applies to the other items of this stocktake."),
             ]
-        return Overlap(" ".join(sentences), may_replace=True, is_first=not self.is_shared)
+        return Overlap(" ".join(sentences), may_replace=True, is_first=self._is_like_other_items)
 
 
 def given_answer(visit: Visit) -> str:
@@ -117,18 +137,23 @@ async def others_counts(
     own = counting_device.note(visit)
     lines = []
     is_shared = False
+    has_kits = False
     for line in await dated_lines(backend_of(visit.client), number):
         if line.sku not in skus or line.superseded or not line.counted:
             continue
         if not is_total and await first_device(visit, line) == own:
             continue  # This saves most scans the search.
-        devices = await _devices_of(visit, number, line)
+        additions = await _additions_to(visit, number, line)
+        devices = {addition.device for addition in additions}
         if own not in devices:
             lines.append(line)
+        elif is_total and any(addition.reason == KIT_SCAN for addition in additions):
+            lines.append(line)
+            has_kits = True
         elif is_total and len(devices) > 1:
             lines.append(line)
             is_shared = True
-    return OthersCounts(lines, is_shared)
+    return OthersCounts(lines, is_shared, has_kits)
 
 
 async def first_device(visit: Visit, line: CountLineRow) -> str | None:
@@ -137,8 +162,8 @@ async def first_device(visit: Visit, line: CountLineRow) -> str | None:
     return command.effects[0].about.note if command else None
 
 
-async def _devices_of(visit: Visit, number: int, line: CountLineRow) -> set[str]:
-    """Return the notes of the commands that gave a line its units.
+async def _additions_to(visit: Visit, number: int, line: CountLineRow) -> list[_Addition]:
+    """Return the commands that gave a line its units.
 
     A busy shop has a long history, so the search ends once it has seen all the line's units.
     """
@@ -147,7 +172,7 @@ async def _devices_of(visit: Visit, number: int, line: CountLineRow) -> set[str]
     if line.parts:
         seqs += [line.parts.earliest.seq, line.parts.first.seq, line.parts.last.seq]
     archived_seq = await archived_to(backend)
-    devices = {_UNKNOWN_DEVICE} if min(seqs) <= archived_seq else set()
+    additions = [_Addition(_UNKNOWN_DEVICE, "")] if min(seqs) <= archived_seq else []
     after_seq = max(min(seqs) - 1, archived_seq)
     counted = 0
     async for page in command_pages(backend, after_seq, await latest_seq(backend)):
@@ -160,8 +185,8 @@ async def _devices_of(visit: Visit, number: int, line: CountLineRow) -> set[str]
                 if changed is None:
                     continue
                 if effect.kind == Kind.RECORD_COUNT and changed.counted > counted:
-                    devices.add(effect.about.note)
+                    additions.append(_Addition(effect.about.note, effect.about.reason))
                 counted = changed.counted
             if counted == line.counted and command.seq >= max(seqs):
-                return devices
-    return devices
+                return additions
+    return additions

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 from support.counting_shop import CountingShop, at
 from support.inventory.archiving import archive_up_to
+from support.inventory.history_kit import History
 from support.overwrites import send_overwrite
 
 from distinv import InvalidRequest, InventoryStore, VersionMismatch
@@ -68,3 +69,24 @@ def test_older_server_is_named_as_the_cause():
     failure = queries.Failure(1, InvalidRequest.code, "The request is not a valid query.")
     with pytest.raises(VersionMismatch, match="Upgrade"):
         query_builders.list_uncounted(1, since=at(9)).value(queries.encode_query_result(failure))
+
+
+def test_second_stocktake_of_a_location_that_needs_several_requires_since():
+    history = History(protocol=10, lines_per_command=3)
+    for sku in "ABC":
+        history.run(calls.put_item(sku), calls.receive({sku: 1}))
+    began = history.moment()
+    first = history.open_stocktake()
+    history.run(calls.record_count(first, {"A": 1, "B": 1}))
+
+    def listed(count, **options):
+        return [
+            level.sku for level in history.read(query_builders.list_uncounted(count, **options))
+        ]
+
+    assert "C" in listed(first)
+    second = history.open_stocktake()
+    with pytest.raises(InvalidRequest, match="Pass `since`"):
+        listed(second)
+    assert listed(second, prefix="C") == ["C"]
+    assert listed(second, since=began)[0] == "C"

@@ -364,11 +364,23 @@ async def test_total_of_no_kits_does_not_write_off_their_parts(shop):
     assert await counted(shop) == {}
 
 
-async def test_total_of_a_part_says_that_it_has_replaced_the_kits(shop):
+@pytest.mark.parametrize(("answer", "cans"), [("shelf", 51), ("recount", 3)])
+async def test_total_of_a_part_asks_before_it_replaces_the_kits(shop, answer, cans):
     await shop.client.open_count()
     await scan(shop, "CASE", total="2")
-    assert "This total replaced 48" in (await scan(shop, "CAN", total="3")).text
-    assert "This total replaced" not in (await scan(shop, "CAN")).text
+    asked = await scan(shop, "CAN", total="3")
+    assert "48 × Cola (CAN) includes cases or sets" in asked.text
+    assert "is_first" not in asked.html
+    assert await counted(shop) == {"CAN": 48}
+    await send(asked, "scan", overlap=answer)
+    assert await counted(shop) == {"CAN": cans}
+
+
+async def test_total_of_a_part_corrects_its_loose_units_without_a_question(shop):
+    await shop.client.open_count()
+    await scan(shop, "CAN", total="30")
+    await scan(shop, "CAN", total="3")
+    assert await counted(shop) == {"CAN": 3}
 
 
 async def test_one_less_takes_back_a_whole_kit_once(shop):

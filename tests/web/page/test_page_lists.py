@@ -429,6 +429,19 @@ async def test_review_asks_about_a_sale_between_two_scans(shop):
 
 
 @pytest.mark.slow
+async def test_second_stocktake_of_a_large_location_asks_when_the_first_began(shop):
+    skus = [f"PART-{number}" for number in range(5_000)]
+    for half in skus[:2_500], skus[2_500:]:
+        await shop.client.execute([calls.put_item(sku) for sku in half])
+        await shop.client.receive(dict.fromkeys(half, 1))
+    await shop.client.open_count()
+    await shop.client.record_count(await shop.client.open_count(), dict.fromkeys(skus, 1))
+    asked = await shop.text(f"{COUNT}&show=uncounted")
+    assert "Enter when the first one began" in asked
+    assert keys(asked) == []
+    assert keys(await shop.text(f"{COUNT}&show=uncounted&since=2000-01-01T08:00")) == ["MUG"]
+
+
 async def test_items_of_another_stocktake_are_left_out_since_a_time(shop):
     await shop.client.open_count()
     await shop.client.receive({"FLOUR": 500})

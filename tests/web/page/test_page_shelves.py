@@ -74,7 +74,7 @@ async def test_own_count_and_none_found_need_no_answer(shop, tabs):
     await send(first, "scan", code="MUG", total="0")
     await send(second, "scan", code="MUG")
     await send(second, "scan", code="MUG")
-    assert "This total replaced 2," in await send(second, "scan", code="MUG", total="7")
+    assert "the earlier count of 2." in await send(second, "scan", code="MUG", total="7")
     assert await counted(shop) == {"MUG": 7}
 
 
