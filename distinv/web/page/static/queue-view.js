@@ -86,7 +86,7 @@ function onRowAction(action, handle) {
   });
 }
 
-// Closing the tab discards the queue. Opening another view does not, so that needs no warning.
+// A closed tab's entries wait until the page is opened again. Another view sends them at once.
 function warnBeforeClosing() {
   addEventListener("click", (event) => {
     if (event.target.closest("a[href]") && byId("offline").hidden) noteViewChange();
@@ -113,10 +113,14 @@ function startQueue() {
   });
   warnBeforeClosing();
   queue.restore();
+  queue.exchangeWithOtherTabs();
   // The first attempt waits until the screens' scripts have registered their listeners.
   addEventListener("DOMContentLoaded", () => queue.send());
   addEventListener("online", () => queue.send());
-  setInterval(() => queue.send(), RETRY_MS);
+  setInterval(() => {
+    queue.exchangeWithOtherTabs();
+    queue.send();
+  }, RETRY_MS);
   // The Back button can restore this view with a queue that other views have changed since.
   addEventListener("pageshow", (event) => {
     if (event.persisted) queue.restore();
