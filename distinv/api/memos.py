@@ -6,30 +6,30 @@ A memo lasts as long as its reservation, so that of an open reservation outlives
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from functools import cached_property
 
 from distinv.api.builders.base import Call, call_of
 from distinv.api.query_builders import PreparedQuery, list_reservations
 from distinv.api.values import last_reservation, reservation_of
 from distinv.inventory.protocol.commands import SetMemo
-from distinv.inventory.protocol.outcomes import MEMO_BYTES_PER_LINE
+from distinv.inventory.protocol.outcomes import ReservationRow
 from distinv.inventory.protocol.queries import Reservations
 from distinv.model import Cursor, Page, Reservation, ReservationState
 
 
-class WithMemo(NamedTuple):
-    reservation: Reservation
-    memo: bytes
+class WithMemo:
+    """A listed reservation. An import reads thousands, and needs few of them as a `Reservation`."""
 
-    @property
-    def id(self) -> int:
+    def __init__(self, stored: ReservationRow, as_of: int) -> None:
+        self.stored = stored
+        self.id = stored.id
         """The reservation's id, by which `paging` ends an iteration."""
-        return self.reservation.id
+        self.memo = stored.memo
+        self._as_of = as_of
 
-    @property
-    def weight(self) -> int:
-        """The size in lines, as `Limits.reservations_max` counts it."""
-        return len(self.reservation.lines) + len(self.memo) // MEMO_BYTES_PER_LINE
+    @cached_property
+    def reservation(self) -> Reservation:
+        return reservation_of(self.stored, self._as_of)
 
 
 def set_memo(reservation: int | None, memo: bytes) -> Call[Reservation]:
@@ -54,5 +54,5 @@ def list_with_memos(
 
 
 def _page_of(found: Reservations) -> Page[WithMemo]:
-    rows = [WithMemo(reservation_of(row, found.seq), row.memo) for row in found.reservations]
+    rows = [WithMemo(row, found.seq) for row in found.reservations]
     return Page(tuple(rows), found.next, found.seq)

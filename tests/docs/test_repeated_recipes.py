@@ -122,7 +122,7 @@ def shop(step=None, disturb=None):
     with InventoryStore(clock=lambda: START_US + 2_000_000) as store:
         copy_store(opened_shop(), store)
         backend = backend_of(store)
-        for name in "send", "begin", "query":
+        for name in "send", "begin_each", "query":
             setattr(backend, name, disturbed(getattr(backend, name)))
         yield store, steps
 

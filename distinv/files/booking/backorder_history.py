@@ -54,8 +54,9 @@ class BackorderHistory:
             if not self._follow(effect):
                 continue
             after = self.waiting.get(reference)
-            change = changes.orders.setdefault(reference, OrderChange(before and before.memo))
-            change.memo_after = after and after.memo
+            memo_before = before.memo if before else None
+            change = changes.orders.setdefault(reference, OrderChange(memo_before))
+            change.memo_after = after.memo if after else None
             if effect.kind == Kind.FULFILL:
                 changes.shipments[command.seq] = reference
             else:

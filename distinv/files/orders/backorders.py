@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from functools import partial
-from typing import NamedTuple
 
 import msgspec
 
@@ -28,6 +27,7 @@ from distinv.inventory.protocol.commands import (
     SetMemo,
 )
 from distinv.inventory.protocol.level_key import LevelKey
+from distinv.inventory.protocol.outcomes import State
 from distinv.model import MAIN, ReservationState
 
 _MEMO_PREFIX = b"distinv:import:"
@@ -76,7 +76,7 @@ class WaitingMemo(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True,
             return None
 
 
-class WaitingOrder(NamedTuple):
+class WaitingOrder(msgspec.Struct, frozen=True, gc=False):
     """An open reservation that an import has made."""
 
     reference: str
@@ -89,14 +89,14 @@ class WaitingOrder(NamedTuple):
     @classmethod
     def of(cls, row: WithMemo) -> WaitingOrder | None:
         """Return None if the reservation has ended, or no import has made it."""
-        reservation = row.reservation
+        stored = row.stored
         memo = WaitingMemo.decode(row.memo)
-        if memo is None or reservation.state not in _STATES:
+        if memo is None or stored.state not in (State.WAITING, State.COMMITTED):
             return None
         units: Counter[LevelKey] = Counter()
-        for line in reservation.lines:
-            units[line.sku, line.location or ""] += line.quantity
-        return cls(reservation.reference or "", reservation.id, reservation.version, units, memo)
+        for sku, location, quantity in stored.lines:
+            units[sku, location] = quantity
+        return cls(stored.reference, stored.id, stored.version, units, memo)
 
 
 def lines_of(units: Mapping[LevelKey, int]) -> tuple[LineRow, ...]:

@@ -12,6 +12,7 @@ from distinv.api.backend import Backend
 from distinv.api.many_lists import rows_of_each
 from distinv.api.memos import WithMemo, list_with_memos
 from distinv.files.orders.backorders import WaitingMemo, WaitingOrder
+from distinv.inventory.protocol.outcomes import State
 from distinv.inventory.protocol.rules import LIMITS, is_text
 from distinv.model import Reservation, ReservationState
 
@@ -49,9 +50,10 @@ class OrderReservations:
         for state in [None] if has_archive else OPEN_STATES:
             async for page in paging.pages(self._backend, partial(list_with_memos, state)):
                 for row in page:
-                    self._add(row, is_listed=row.reservation.reference in references)
-                    if row.reservation.state in OPEN_STATES:
-                        self.open_lines += row.weight
+                    self._add(row, is_listed=row.stored.reference in references)
+                    is_open = row.stored.state < State.FULFILLED
+                    if is_open:
+                        self.open_lines += row.stored.weight
 
     async def load_released(self, references: Collection[str]) -> None:
         """Read the released backorders of these orders, from their list if that is cheaper."""
@@ -61,7 +63,7 @@ class OrderReservations:
         if pages_left:
             async for page in paging.pages(self._backend, partial(list_with_memos, "released")):
                 for row in page:
-                    self._add(row, is_listed=row.reservation.reference in references)
+                    self._add(row, is_listed=row.stored.reference in references)
                 if page.next is None:
                     return
                 pages_left -= 1
@@ -88,12 +90,12 @@ class OrderReservations:
             self._add(row, is_listed=True)
 
     def _add(self, row: WithMemo, *, is_listed: bool) -> None:
-        reservation = row.reservation
-        reference = reservation.reference or ""
+        reference = row.stored.reference
         if order := WaitingOrder.of(row):
             self.waiting[reference] = order
-        if not is_listed or (order and not reservation.fulfilled):
+        if not is_listed or (order and not row.stored.fulfilled):
             return
+        reservation = row.reservation
         if self._keeps_ended or reservation.state in OPEN_STATES:
             self.by_order.setdefault(reference, {})[reservation.id] = reservation
         if reservation.state == "released" and (memo := WaitingMemo.decode(row.memo)):

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from hashlib import sha256
-from typing import NamedTuple
 from unicodedata import normalize
+
+from msgspec import Struct
 
 from distinv._util.messages import Message
 from distinv.files.questions import answer
@@ -16,7 +17,7 @@ LEAVE_OUT = answer(Message("leave out every line without a SKU"), missing_skus="
 _HASH_CHARS = 12
 
 
-class RowName(NamedTuple):
+class RowName(Struct, frozen=True, gc=False):
     """The full name of a row's goods, such as `Shirt - S / Red`."""
 
     text: str

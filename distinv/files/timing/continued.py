@@ -21,7 +21,7 @@ def continue_spans(table: Table, plan: Plan) -> None:
         if is_later and own.name:
             # The further sales of a later report happened after the earlier report.
             start_us = min(max(own.start_us, booked.moved_us), own.end_us)
-            spans.record(line, own._replace(start_us=start_us))
+            spans.record(line, replace(own, start_us=start_us))
         elif not is_later and (own.name or own.start_us == OPEN):
             # Anything else corrects or completes the original, and so has its span.
             since_us = booked.mark.document.since_us

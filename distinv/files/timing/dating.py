@@ -7,6 +7,8 @@ from contextlib import suppress
 from datetime import date, datetime, time, timedelta, tzinfo
 from functools import cache, lru_cache
 
+from msgspec.structs import replace
+
 from distinv._util.messages import Message, text_of
 from distinv._util.times import DAY_END as LAST_INSTANT
 from distinv._util.times import UnclearTime, on_local_day, parse_time
@@ -353,7 +355,7 @@ def _default_time(table: Table) -> datetime | None:
         return None if spans.open_end_us == OPEN else datetime_of(spans.open_end_us)
     if table.wanted.subject == "stock":
         return None
-    time_us = spans.booking_time_us(spans.undated._replace(start_us=0))
+    time_us = spans.booking_time_us(replace(spans.undated, start_us=0))
     return None if time_us is None else datetime_of(time_us)
 
 

@@ -6,6 +6,8 @@ from collections.abc import Container, Mapping, Sequence
 from functools import reduce
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from distinv._util.messages import Message
 from distinv.files.questions import answer
 from distinv.files.reading.cell_formats import is_blank
@@ -92,7 +94,7 @@ class Dates:
 
 def _covering(span: Span, other: Span) -> Span:
     """Return the earlier of two spans, extended to the end of both."""
-    return min(span, other)._replace(end_us=max(span.end_us, other.end_us))
+    return replace(min(span, other), end_us=max(span.end_us, other.end_us))
 
 
 def shipping_dates(table: Table) -> Dates | None:

@@ -10,6 +10,8 @@ from itertools import chain, pairwise
 from math import ceil
 from typing import Any, TypeAlias
 
+from msgspec.structs import replace
+
 from distinv._util.messages import Message
 from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
@@ -68,13 +70,13 @@ Movements: TypeAlias = Callable[[], Iterable[Sequence[ImportRow]]]
 async def begin_undated_sales(backend: Backend, table: Table, rows: Iterable[ImportRow]) -> None:
     """Let the span of undated sales begin where the previous import of their source has ended."""
     spans = table.spans
-    spans.undated = spans.undated._replace(start_us=0)
+    spans.undated = replace(spans.undated, start_us=0)
     levels = await backend.run_blocking(partial(_undated_sample, table, rows))
     recent_us = spans.now_us - _USUAL_GAP_US
     start_us = await _end_of_previous(backend, table, levels, recent_us)
     if start_us < recent_us:
         start_us = await _end_of_previous(backend, table, levels, 0)
-    spans.undated = spans.undated._replace(start_us=start_us)
+    spans.undated = replace(spans.undated, start_us=start_us)
 
 
 async def _end_of_previous(
@@ -189,12 +191,12 @@ class MovementCheck:
         believed_us = OPEN - 1 if happened else self._spans.now_us - BELIEVED_US
         starts_us: dict[LevelKey, int] = {}
         for row, span in chain(self._rows(), self._returns):
-            start_us, end_us, _ = self._spans.narrowed(span)
+            span = self._spans.narrowed(span)
             level = key_of(row)
-            if end_us > believed_us:
+            if span.end_us > believed_us:
                 self._booked_as_now.add(level)
-            if start_us < starts_us.get(level, OPEN):
-                starts_us[level] = start_us
+            if span.start_us < starts_us.get(level, OPEN):
+                starts_us[level] = span.start_us
         return starts_us
 
     def _ask_about_columns(self) -> None:

@@ -10,6 +10,9 @@ from collections.abc import Mapping
 from datetime import datetime, timedelta, tzinfo
 from typing import NamedTuple
 
+from msgspec import Struct
+from msgspec.structs import replace
+
 from distinv._util.messages import Message
 from distinv._util.times import parse_time
 from distinv.api.arguments import time_us_of
@@ -44,7 +47,7 @@ BELIEVED_US = GRACE_US + 5 * SECOND
 _HOURS = re.compile(r"(\d\d?):([0-5]\d)-(\d\d?):([0-5]\d)")
 
 
-class Span(NamedTuple):
+class Span(Struct, frozen=True, order=True, gc=False):
     start_us: int
     end_us: int
     name: str = ""
@@ -127,9 +130,9 @@ def answered_span(text: str) -> Span:
                 )
             )
         if side == "before":
-            span = span._replace(end_us=answered_time_us(written) - 1)
+            span = replace(span, end_us=answered_time_us(written) - 1)
         else:
-            span = span._replace(start_us=answered_time_us(written))
+            span = replace(span, start_us=answered_time_us(written))
     return span
 
 

@@ -11,9 +11,10 @@ from typing import Any
 import pytest
 from support.checked_store import intercept
 
-from distinv import InventoryStore, calls
+from distinv import InsufficientStock, InventoryStore, calls
 from distinv.api.backend import WINDOW, backend_of
 from distinv.api.blocking import run_now
+from distinv.files.orders import sending
 
 ORDERS = 250
 
@@ -68,10 +69,11 @@ def test_rejected_order_stops_the_import_as_early_as_on_a_cluster(
         return original(*arguments)
 
     seq_of_preview = store.seq
-    intercept(store, "begin", begin)
+    intercept(store, "begin_each", begin)
     report = store.import_file(write_orders(tmp_path, "A" * before + "B" + "A" * 60), kind="orders")
     assert report.refused == 1
-    assert report.applied == sold_after_crash(store) == before + WINDOW - 1
+    earlier_groups = before - before % sending._ORDERS_AT_ONCE
+    assert report.applied == sold_after_crash(store) == earlier_groups + WINDOW - 1
 
 
 def buffer_sales(store: InventoryStore) -> int:
@@ -109,3 +111,13 @@ def test_other_caller_suspends_buffering(store: InventoryStore, tmp_path: Path, 
     needed = buffer_sales(store)
     CALLS[name](store, tmp_path)
     assert buffer_sales(store) == needed > 1
+
+
+def test_commands_that_are_begun_together_have_their_own_outcomes(store: InventoryStore) -> None:
+    backend = backend_of(store)
+    sales = [calls.ship({"A": 1}), calls.ship({"B": 2}), calls.ship({"A": 2})]
+    first, short, last = run_now(backend.begin_each(sales))
+    with pytest.raises(InsufficientStock):
+        run_now(backend.end(short))
+    assert run_now(backend.end(last)).seq == run_now(backend.end(first)).seq + 2
+    assert sold_after_crash(store) == 3

@@ -308,7 +308,7 @@ def test_interrupted_import_books_everything_once(
             shop.load(STATUS, f"{rows} 4,C,10,")
         return original(*arguments)
 
-    intercept(shop, "begin", begin)
+    intercept(shop, "begin_each", begin)
     if crashes:
         with pytest.raises(KeyboardInterrupt):
             shop.load(STATUS, rows)

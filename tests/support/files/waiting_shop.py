@@ -95,16 +95,16 @@ class WaitingShop(DatedShop):
     def load_with_interruption(self, *lines: str, meanwhile: Callable[[Any], object]) -> None:
         """Import a file, and call a function between the preview and the first command."""
         backend = self._backend
-        begin = backend.begin
+        begin = backend.begin_each
 
         async def interrupted(*arguments: Any) -> Any:
-            backend.begin = begin
+            backend.begin_each = begin
             meanwhile(self)
             return await begin(*arguments)
 
-        backend.begin = interrupted
+        backend.begin_each = interrupted
         assert self.import_file(self.write(*lines), kind="orders").errors == ()
-        assert backend.begin == begin
+        assert backend.begin_each == begin
 
     def _figures(self) -> Counter[tuple[str, str]]:
         figures: Counter[tuple[str, str]] = Counter()

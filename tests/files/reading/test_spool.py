@@ -1,0 +1,24 @@
+"""The spool returns its rows by part, and otherwise in the order in which they were added."""
+
+from contextlib import closing
+from random import Random
+
+import pytest
+
+from distinv.files.reading.import_rows import ImportRow
+from distinv.files.reading.spool import Spool
+
+
+@pytest.mark.parametrize("late_share", [0, 0.01, 0.9])
+def test_rows_come_back_sorted_by_part(late_share):
+    random = Random(1)
+    parts = [
+        random.randrange(line // 3 + 1) if random.random() < late_share else line // 3
+        for line in range(1_200)
+    ]
+    with closing(Spool()) as spool:
+        for line, part in enumerate(parts):
+            spool.add(ImportRow(line, "A"), part)
+        expected = sorted(range(len(parts)), key=parts.__getitem__)
+        assert [row.line for row in spool] == expected
+        assert [row.line for row in spool] == expected
