@@ -9,7 +9,7 @@ from distinv.api.history.commands import PastCommand, commands_in
 from distinv.errors import InvalidRequest, Unavailable
 from distinv.model import datetime_of
 
-_LINES_PER_EFFECT = 10
+LINES_PER_EFFECT = 10
 """Reading an effect costs about as much as reading this many of its lines."""
 
 
@@ -83,16 +83,21 @@ def command_pages(
 
 async def commands_since(backend: Backend, time_us: int) -> paging.AsyncStream[list[PastCommand]]:
     """Return the pages of commands from a time, or else from the end of the archive."""
+    return command_pages(backend, *await seqs_since(backend, time_us))
+
+
+async def seqs_since(backend: Backend, time_us: int) -> tuple[int, int]:
+    """Return the last seq before a time, or else the end of the archive, and the latest seq."""
     last_seq = await latest_seq(backend)
     query = query_builders.ledger(since=datetime_of(max(0, time_us)), limit=1)
     try:
         first = await backend.query(query)
     except InvalidRequest:  # The ledger refuses a start in archived history.
-        return command_pages(backend, await archived_to(backend), last_seq)
+        return await archived_to(backend), last_seq
     after_seq = first.items[0].seq - 1 if first.items else last_seq
-    return command_pages(backend, after_seq, last_seq)
+    return after_seq, last_seq
 
 
 def reading_cost(command: PastCommand) -> int:
     """Return the effort of reading a command, in lines."""
-    return sum(_LINES_PER_EFFECT + len(effect.lines) for effect in command.effects)
+    return sum(LINES_PER_EFFECT + len(effect.lines) for effect in command.effects)

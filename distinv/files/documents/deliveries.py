@@ -64,7 +64,9 @@ class Deliveries:
     ) -> Iterator[tuple[str, Moment, ImportRow]]:
         for row in rows:
             written = row.day or self._table.spans.day_of(row.line)
-            moment = Moment(moment_of(written, own_time_us(self._table, row)).day)
+            moment = moment_of(written, own_time_us(self._table, row))
+            if moment.clock:  # Only the day identifies a delivery.
+                moment = Moment(moment.day)
             number = row.about.reference or reference
             yield "" if number == UNNUMBERED else number, moment, row
 

@@ -22,7 +22,7 @@ from distinv.api.history.commands import PastCommand
 from distinv.api.history.counts import AppliedCounts, LatestCount, latest_counts
 from distinv.api.history.latest import entries_at, latest_entries
 from distinv.api.history.names import COUNT
-from distinv.api.history.reading import commands_since, latest_seq, reading_cost
+from distinv.api.history.reading import LINES_PER_EFFECT, command_pages, reading_cost, seqs_since
 from distinv.errors import InvalidRequest, PermissionDenied, Unavailable, VersionMismatch
 from distinv.files.booking.marks import read_mark
 from distinv.files.questions import answer, asking
@@ -41,6 +41,8 @@ _BY_HAND = "by-hand"
 """The name of the overwrites that no import has sent."""
 _HISTORY_LINES_MIN = 5_000
 _HISTORY_LINES_PER_LEVEL = 5
+_HOPELESS_FACTOR = 5
+"""A history that has this many times too many seqs is not begun. Rejections have seqs too."""
 _SAMPLED_LEVELS = 10
 _SAMPLED_ENTRIES = 300
 _COUNTS_PER_COMMAND = 20
@@ -238,10 +240,13 @@ async def _in_history(backend: Backend, since_us: int, budget: float) -> list[_O
         return None
     found: list[_Overwrite] = []
     with suppress(Unavailable, VersionMismatch):
-        async for commands in await commands_since(backend, since_us):
+        after_seq, last_seq = await seqs_since(backend, since_us)
+        if (last_seq - after_seq) * LINES_PER_EFFECT > _HOPELESS_FACTOR * budget:
+            return None
+        async for commands in command_pages(backend, after_seq, last_seq):
             found += _in_commands(commands)
             budget -= sum(map(reading_cost, commands))
-            if budget < 0 and commands and commands[-1].seq < await latest_seq(backend):
+            if budget < 0 and commands and commands[-1].seq < last_seq:
                 return None
         return found[::-1]
     return None

@@ -21,6 +21,7 @@ import msgspec
 from distinv._util.work import report_work
 from distinv.errors import StoreDamaged
 from distinv.inventory.database.contents import Database
+from distinv.inventory.ledger.ledger_cache import SizedCache
 from distinv.inventory.protocol.history import Record, decode_effects
 
 Row: TypeAlias = tuple[int, int, str, bytes]
@@ -34,6 +35,9 @@ _INFLATED_BYTES_MAX = 1 << 30
 _CONVERT_ROWS = 512
 _CONVERT_BYTES = 256 << 10
 """Limits on how much of the tail one write converts to blocks (about 4 ms of work)."""
+_CACHED_BYTES = 8 << 20
+_ROW_OBJECT_BYTES = 220
+"""Memory that a decoded row takes apart from its effects."""
 _READ_COST = 20
 _INFLATED_BYTES_PER_COST = 120
 
@@ -44,7 +48,7 @@ _decode = msgspec.msgpack.Decoder(list[Row]).decode
 class LedgerReader:
     """Reader of command rows, for any schema version.
 
-    Do not modify the store during an iteration. The reader caches one block, so it stays valid when
+    Do not modify the store during an iteration. The reader caches blocks, so it stays valid when
     rows are appended, but must be replaced when rows are deleted.
     """
 
@@ -53,6 +57,10 @@ class LedgerReader:
         self._has_blocks = database.state.indexed_after is not None
         self._block: list[Row] = []
         """The block that `record` read last."""
+        self._inflated: SizedCache[tuple[int, bytes], tuple[list[Row], int]] = SizedCache(
+            _CACHED_BYTES
+        )
+        """The rows of recently used blocks, and the size of their effects."""
         self.blocks_read = 0
         """Number of blocks that `record` has decompressed."""
         self.cost = 0
@@ -131,9 +139,17 @@ class LedgerReader:
         return chain(tail, rows) if newest_first else chain(rows, tail)
 
     def _inflate(self, last_seq: int, block: bytes) -> list[Row]:
+        """Return a block's rows. The histories of several items often need the same blocks."""
         report_work()
-        rows = inflate(last_seq, block)
-        self.cost += sum([len(body) for _, _, _, body in rows]) // _INFLATED_BYTES_PER_COST
+        cached = self._inflated.get((last_seq, block))
+        if cached is None:
+            rows = inflate(last_seq, block)
+            size = sum([len(body) for _, _, _, body in rows])
+            memory = len(block) + size + len(rows) * _ROW_OBJECT_BYTES
+            self._inflated.put((last_seq, block), (rows, size), memory)
+        else:
+            rows, size = cached
+        self.cost += size // _INFLATED_BYTES_PER_COST  # A page must not depend on the cache.
         return rows
 
     def _blocks(self, first: int, last: int, newest_first: bool) -> Iterator[tuple[int, bytes]]:

@@ -90,6 +90,17 @@ def test_histories_share_the_bookings_that_they_read():
         assert inflate.call_count == 3
 
 
+def test_histories_share_the_blocks_of_small_bookings():
+    with InventoryStore(limits=Limits(ledger_block_rows=4)) as store:
+        skus = catalog(store, 2)
+        for sku in skus * 20:
+            store.receive({sku: 1})
+        assert len(store.ledger(sku=skus[0], newest_first=True)) == 20
+        with watching_blocks() as inflate:
+            assert len(store.ledger(sku=skus[1], newest_first=True)) == 20
+        assert inflate.call_count <= 1
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("cached_bytes", [0, 100_000])
 @pytest.mark.parametrize("newest_first", [False, True])
