@@ -71,6 +71,12 @@ TRAPS: dict[str, tuple[str, ...]] = {
         "read-index-across-leaders.txt",
         "isolated-leader-late-write.txt",
     ),
+    "a follower's word confirms a read although it is outdated or has no vote": (
+        "core/test_witnesses.py::test_follower_stops_vouching_as_soon_as_it_promises_a_higher_ballot",
+        "core/test_witnesses.py::test_witness_must_be_in_both_sets_while_the_voters_change",
+        "bug stale-witness-trusted",
+        "bug any-witness-suffices",
+    ),
     "clock leases": (
         "core/test_pitfalls.py::test_paused_leader_serves_no_reads_after_it_is_replaced",
     ),

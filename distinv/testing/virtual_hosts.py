@@ -246,6 +246,7 @@ class Client(Host):
         endpoint: Endpoint | None = None,
         targets: Callable[[], Sequence[Address]] = lambda: [BROADCAST],
         random: Random | None = None,
+        medium: str | None = None,
     ) -> None:
         super().__init__(network, address)
         self.endpoint = endpoint or network.endpoint(network.new_id())
@@ -258,6 +259,7 @@ class Client(Host):
             random=random or Random(network.random.random()),
             name="till",
             targets=targets,
+            medium=medium,
         )
         self.session = ClientSession(context)
         self.completions: dict[int, Completion] = {}

@@ -25,6 +25,10 @@ class LentSocket(Protocol):
 
     def send(self, datagrams: list[bytes]) -> None: ...
 
+    def send_elsewhere(self, address: Address, datagram: bytes) -> bool:
+        """Send to another address, or return False if this socket cannot."""
+        ...
+
     def receive(self, source: Address) -> list[Datagram]:
         """Read once without blocking. A connection reports `source` as the datagrams' address."""
         ...

@@ -159,6 +159,9 @@ class Connection:
     def needs_loop(self) -> bool:
         return self.closed or self._paused or bool(self._output)
 
+    def send_elsewhere(self, address: Address, datagram: bytes) -> bool:
+        return False
+
     def receive(self, source: Address) -> list[Datagram]:
         batch: list[Datagram] = []
         if (connected := self._socket) is not None:

@@ -208,6 +208,10 @@ class _LentUdpSocket:
     def send(self, datagrams: list[bytes]) -> None:
         self.transport.send(zip(repeat(self.address), datagrams))
 
+    def send_elsewhere(self, address: Address, datagram: bytes) -> bool:
+        self.transport.send([(address, datagram)])
+        return True
+
     def receive(self, source: Address) -> list[Datagram]:
         batch = self.drain(1)
         self.transport.stats.received += len(batch)

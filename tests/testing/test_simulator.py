@@ -193,6 +193,19 @@ def test_random_plans_detect_injected_bug(bug: str) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.sampled
+def test_random_plans_detect_a_stale_witness() -> None:
+    plans = ((seed, draw_plan(seed)) for seed in range(LATER_SEEDS, LATER_SEEDS + 3_000))
+    likely = (
+        seed
+        for seed, plan in plans
+        if plan.servers == 3 and plan.loss <= 0.01 and "Depose" in kinds_of(plan.faults)
+    )
+    with INJECTED_BUGS["stale-witness-trusted"]():
+        assert any("stale read" in simulate(seed).failure for seed in likely)
+
+
+@pytest.mark.slow
 def test_shrinker_removes_irrelevant_faults() -> None:
     whole = evolve(SPLIT, faults=(*SPLIT.faults, Crash(60_000 * MS, "leader", MS)), cancel=0.02)
     seed = first_found(CANARY).seed
@@ -333,7 +346,7 @@ def test_small_seed_numbers_do_not_generate_the_newer_kinds_of_fault() -> None:
     """New fault kinds must not change the runs of low seeds, which regression tests rely on."""
     kinds = kinds_of(fault for seed in range(300) for fault in draw_plan(seed).faults)
     newer = {"Move", "Ahead", "Damage", "LoseWrite", "Revoke", "ChangeKey", "Switch", "SlowCommand"}
-    newer |= {"Backlog", "Split"}
+    newer |= {"Backlog", "Split", "Depose"}
     assert kinds == set(KINDS) - newer
 
 

@@ -241,14 +241,18 @@ class Finder:
 
         Return the ping's number, or None if there is no link to the server yet.
         """
-        endpoint = self._endpoint
         server = self.table.get(node)
-        is_linked = endpoint.connected(node)
         if server is not None:
             if self.dialer.is_active:
                 self.dialer.on_ping(server, now, is_urgent=is_urgent)
-            self._try_reported_address(server, now, is_linked=is_linked)
-        if is_linked:
+            self._try_reported_address(server, now, is_linked=self._endpoint.connected(node))
+        return self.ping_known_address(node, now)
+
+    def ping_known_address(self, node: NodeId, now: int) -> int | None:
+        """Like `ping`, but look for no other way to the server, even if it stays silent."""
+        endpoint = self._endpoint
+        server = self.table.get(node)
+        if endpoint.connected(node):
             self._pings += 1
             endpoint.send_now(node, encode(Ping(self._pings)), now)
             return self._pings

@@ -76,8 +76,9 @@ class Server:
     None if the server has a leader, or if the time is unknown.
     """
     round_trip_us: int = 0
-    """Shortest measured round-trip time, or 0. This field and `rank` are used by `Nearest`."""
+    """Round-trip time without load, or 0. `Nearest` and `WitnessChoice` measure it."""
     rank: float = 0.0
+    """Used by `Nearest`."""
 
     @property
     def address(self) -> Address | None:

@@ -25,8 +25,9 @@ from distinv.core.node import Node
 from distinv.core.quorum import Membership
 from distinv.core.reconfiguration import Reconfiguration
 from distinv.core.replacement import Replacements
+from distinv.core.replica import Replica
 from distinv.core.sessions import Admission, SessionTable
-from distinv.entry import NO_BALLOT, Entry, NodeId
+from distinv.entry import NO_BALLOT, Ballot, Entry, NodeId
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.state.horizon import Horizon
 from distinv.inventory.state.keys import KeyTable
@@ -110,6 +111,31 @@ def read_unconfirmed() -> AbstractContextManager[None]:
         leader._node.emit(ReadReady((request_id,), leader._node.commit))
 
     return _replaced(Leader, "read", read)
+
+
+@_bug("stale-witness-trusted", exposed_by="witness-votes-for-another")
+def stale_witness_trusted() -> AbstractContextManager[None]:
+    """A follower keeps vouching for its former leader after it has promised a higher ballot."""
+    original = Follower.vouch
+    ballots: dict[tuple[Replica, int], Ballot] = {}
+
+    def vouch(follower: Follower, leader: int) -> Ballot | None:
+        ballot = original(follower, leader)
+        if ballot is not None:
+            ballots[follower._node, leader] = ballot
+        return ballots.get((follower._node, leader))
+
+    return _replaced(Follower, "vouch", vouch)
+
+
+@_bug("any-witness-suffices", exposed_by="witness-without-a-vote")
+def any_witness_suffices() -> AbstractContextManager[None]:
+    """A leader trusts a witness with which it has no quorum."""
+
+    def read_index(leader: Leader, witness: NodeId, ballot: Ballot) -> int | None:
+        return leader._node.commit if leader.serving and ballot == leader.ballot else None
+
+    return _replaced(Leader, "witnessed_read_index", read_index)
 
 
 @_bug("promise-before-sync")

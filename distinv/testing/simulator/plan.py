@@ -24,6 +24,7 @@ from distinv.testing.simulator.cluster.settings import (
     NAMES,
     NAMESAKES,
     SLOW_SYNC_US,
+    WITNESSES,
     PlanSettings,
 )
 from distinv.testing.simulator.faults.generator import (
@@ -41,6 +42,7 @@ from distinv.testing.simulator.faults.kinds import (
     Blank,
     ChangeVote,
     Damage,
+    Depose,
     Fault,
     LoseWrite,
     Rot,
@@ -189,6 +191,7 @@ _CHOICES = {
     "connected": CONNECTED,
     "namesake": NAMESAKES,
     "names": NAMES,
+    "witnesses": WITNESSES,
 }
 
 
@@ -298,6 +301,7 @@ def draw_plan(seed: int, *, hostile: bool | None = None) -> Plan:
     plan = _with_never_vote(Random(f"never vote {seed}"), plan)
     plan = _with_lost_writes(Random(f"lost writes {seed}"), plan)
     plan = _with_damage(Random(f"damage {seed}"), plan)
+    plan = _with_witnesses(Random(f"witnesses {seed}"), plan)
     if plan.lacks_plugins < 0:  # The check of that server goes by its name.
         plan = evolve(plan, names=Random(f"names {seed}").choices(NAMES, (4, 1, 1))[0])
     if random.random() < 0.03:  # These runs are rare because each costs as much as five others.
@@ -313,6 +317,18 @@ def _with_never_vote(random: Random, plan: Plan) -> Plan:
         if plan.born and isinstance(fault, Arrive) and random.random() < 0.3:
             faults[number] = evolve(fault, never_vote=True)
     return evolve(plan, faults=tuple(faults))
+
+
+def _with_witnesses(random: Random, plan: Plan) -> Plan:
+    """Let the clients read through witnesses, and in some plans from a deposed leader."""
+    if plan.connected != "none":
+        return plan
+    plan = evolve(plan, witnesses=random.choice(("chosen", "any")))
+    if plan.servers < 3 or plan.clients < 2 or random.random() >= 0.4:
+        return plan
+    at_us = random.randrange(plan.duration_us // 4, plan.duration_us * 3 // 4 + 1)
+    fault = Depose(at_us, is_witness_cut_off=random.random() < 0.3, for_us=700 * MS)
+    return evolve(plan, faults=tuple(sorted((*plan.faults, fault), key=lambda each: each.at_us)))
 
 
 def _with_drills(random: Random, plan: Plan) -> Plan:

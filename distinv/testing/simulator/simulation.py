@@ -61,6 +61,7 @@ class Outcome:
         events: Number of datagrams delivered plus turns taken.
         commands: Number of command responses checked.
         reads: Number of reads checked.
+        witnessed_reads: Number of reads that a leader served on the word of a witness.
         ballots: Number of ballots that had a leader.
         entries: Number of committed log entries.
         ended_us: Virtual time at which the run ended.
@@ -95,6 +96,7 @@ class Outcome:
     """
     elections: tuple[ElectionReport, ...] = ()
     """The messages, the duration and the nominator of each election that a server has won."""
+    witnessed_reads: int = 0
 
     def describe_plan(self) -> list[str]:
         """Return the lines of `Plan.describe`, noting why any fault was not injected."""
@@ -198,6 +200,7 @@ class Simulation:
             struck=tuple(self._struck),
             missed=tuple(self._missed()),
             elections=tuple(world.elections.reports),
+            witnessed_reads=history.witnessed_reads,
         )
 
     def _traceback_for_author(self, error: Exception) -> str:

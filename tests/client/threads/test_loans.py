@@ -167,6 +167,9 @@ class Rig:
     def lend_socket(self):
         return (SERVER, self) if self.has_socket else None
 
+    def send_elsewhere(self, address, datagram):
+        return False
+
     def send(self, datagrams):
         self.sent += datagrams
 
@@ -458,6 +461,14 @@ def test_loop_sends_a_short_read_that_needs_another_socket(rig):
     rig.session.output = [(OTHER, b"query")]
     rig.sleep(rig.call)
     assert (rig.sent, rig.handed_back) == ([], ["socket", CALL, [(OTHER, b"query")]])
+
+
+def test_caller_sends_a_short_read_to_a_witness_on_the_same_socket(rig):
+    rig.send_elsewhere = lambda *datagram: not rig.sent.append(datagram)
+    rig.session.short_reads.open = {CALL: "read"}
+    rig.session.output = [(OTHER, b"query")]
+    rig.sleep(rig.call)
+    assert (rig.sent, rig.results) == ([(OTHER, b"query")], [SUCCESS])
 
 
 def test_loop_delivers_the_failure_of_a_short_read(rig):

@@ -41,6 +41,7 @@ from distinv.wire.messages import (
     SnapshotPull,
     StatusReply,
     StatusRequest,
+    WitnessQuery,
 )
 
 KEY = bytes(range(32))
@@ -158,6 +159,10 @@ def admin_case(what: str, name: str = "") -> Case:
     return Case(what, lambda _: AdminRequest(1, what, 99, name=name))
 
 
+def witness_query(shop: CredentialHarness) -> WitnessQuery:
+    return WitnessQuery(shop.leader.id, shop.leader.engine.endpoint.boot, 1, 0, LIST_ITEMS)
+
+
 CASES: dict[type, list[Case]] = {
     OpenSession: [Case("open", lambda _: OpenSession(2, "other-name", 1, pass_on=True))],
     Request: [
@@ -197,6 +202,8 @@ CASES: dict[type, list[Case]] = {
         Case("short_read", lambda _: ShortQuery(1, True, 0, LIST_ITEMS)),
         Case("short_local_read", lambda _: ShortQuery(1, False, 0, LIST_ITEMS)),
     ],
+    # A witness never responds. test_witnessed_reads.py has the leader's checks.
+    WitnessQuery: [always("witness", witness_query, NO_RESPONSE)],
     SnapshotPull: [Case("download", lambda _: SnapshotPull(b"", 0, 0))],
     StatusRequest: [Case("status", lambda _: StatusRequest(1), "StatusReply", "StatusReply")],
     AdminRequest: [

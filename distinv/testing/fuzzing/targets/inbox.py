@@ -59,6 +59,7 @@ from distinv.wire.messages import (
     SnapshotPart,
     SnapshotPull,
     StatusRequest,
+    WitnessQuery,
 )
 
 TURN_EVERY = 16
@@ -246,6 +247,7 @@ _CLIENT_MESSAGES = (
     Requests,
     Query,
     ShortQuery,
+    WitnessQuery,
     StatusRequest,
     EndSession,
     Ping,
@@ -377,6 +379,9 @@ class Insider(ServerFuzz):
                 node.read_index_requests._number,
                 number % 100,
             ],
+            "leader": [node.leader or 0, impostor, 0],
+            "leader_boot": [engine.endpoint.boot],
+            "client": [*engine.client_handler.clients],
             "nonce": [number, 5],
             "copy": [1, 2],
             "mark": [b"", mark, mark[::-1], bytes(len(mark)), mark[:-1] + b"?"],

@@ -619,8 +619,11 @@ class SimServer(Process):
     def _feed(self, engine: Engine, now: int) -> None:
         """Give the engine the time, the datagrams, the synced writes and the due timers."""
         engine.node.read_clock(now + self.wall_offset_us, now)
+        reads = engine.client_handler.reads
+        witnessed_before = reads.witnessed
         for data, source in self.take_inbox():
             engine.receive(data, source, now)
+        self.world.history.witnessed_reads += reads.witnessed - witnessed_before
         if self._persisted:
             write_id = self._persisted
             self._persisted = 0

@@ -19,6 +19,7 @@ ELECTIONS = ("bully", "ring")
 MULTICASTS = ("fanout", "group")
 CONNECTED = ("none", "clients", "all")
 NAMESAKES = ("none", "leftover", "serving")
+WITNESSES = ("none", "chosen", "any")
 NAMES = ("unique", "equal", "changing")
 SLOW_SYNC_US = 100 * MS
 """Minimum sync time of a slow disk, such as an SD card or a rebuilding RAID array."""
@@ -176,6 +177,8 @@ class PlanSettings(ABC):
     """The other cluster of this name that appears at the end: "none", "leftover" or "serving"."""
     names: str = NAMES[0]
     """The servers' names: "unique", "equal", or "changing" at every start."""
+    witnesses: str = WITNESSES[0]
+    """The servers through which clients read: "none", those "chosen" as over UDP, or "any"."""
     drills: bool = False
     """Whether the recovered cluster is tried with a backlog and with cuts between followers."""
     all_vote: bool = False

@@ -70,6 +70,7 @@ class ChunkResult(msgspec.Struct, frozen=True):
     """Total number of faults in the plans."""
     digest: str
     """Digest of all events. Two versions of the code with the same digest behave identically."""
+    witnessed_reads: int = 0
 
     @property
     def seeds(self) -> int:
@@ -227,6 +228,7 @@ def _run_chunk(variant: Variant, settings: Sequence[str], seeds: range) -> Chunk
         began=dict(Counter(type(fault).__name__ for fault in struck)),
         drawn=sum(len(each.plan.faults) for each in runs),
         digest=_digest_of(each.digest for each in runs),
+        witnessed_reads=sum(each.witnessed_reads for each in runs),
     )
 
 
@@ -305,6 +307,7 @@ class _Summary(msgspec.Struct, frozen=True):
     seeds: int
     commands: int
     reads: int
+    witnessed_reads: int
     leaderships: int
     faults_drawn: int
     faults_began: Counter[str]
@@ -332,6 +335,7 @@ def _summarize(saved: list[ChunkResult], new: list[ChunkResult], seconds: float)
         seeds=sum(chunk.seeds for chunk in chunks),
         commands=sum(chunk.commands for chunk in chunks),
         reads=sum(chunk.reads for chunk in chunks),
+        witnessed_reads=sum(chunk.witnessed_reads for chunk in chunks),
         leaderships=sum(chunk.leaderships for chunk in chunks),
         faults_drawn=sum(chunk.drawn for chunk in chunks),
         faults_began=faults_began,
@@ -351,6 +355,7 @@ def _print_json(summary: _Summary, seeds: range) -> None:
         "seeds": summary.seeds,
         "commands": summary.commands,
         "reads": summary.reads,
+        "witnessed_reads": summary.witnessed_reads,
         "leaderships": summary.leaderships,
         "faults_drawn": summary.faults_drawn,
         "faults_began": dict(summary.faults_began),
@@ -371,7 +376,8 @@ def _print_text(summary: _Summary) -> None:
         f"{summary.seeds} schedules{loaded}, {len(summary.failed)} failed; "
         f"{summary.schedules_per_second:.1f} schedules/s, "
         f"{summary.events_per_second:,.0f} events/s; {summary.commands:,} commands and "
-        f"{summary.reads:,} reads checked, {summary.leaderships:,} leader terms"
+        f"{summary.reads:,} reads checked ({summary.witnessed_reads:,} through a witness), "
+        f"{summary.leaderships:,} leader terms"
     )
     if summary.faults_drawn:
         began = summary.faults_began

@@ -15,6 +15,7 @@ from attrs import frozen
 from distinv.entry import EntryKind
 from distinv.storage.api import BaseRecord, BootstrapRecord, EntryRecord, PromiseRecord, Record
 from distinv.testing.simulator.checks.switches import describe
+from distinv.testing.simulator.cluster.clients import READ_INTERVAL_US, SimClient
 from distinv.testing.simulator.cluster.cluster import LEADER, SimCluster
 from distinv.testing.simulator.cluster.server_traps import CrashPoint
 from distinv.testing.simulator.cluster.servers import SimServer
@@ -360,6 +361,65 @@ class Bridge(Fault):
             for hub in cluster.servers_at(self.hub):
                 cluster.crash(hub, 10_000)
             cluster.world.after(self.restart_every_us, self._restart, cluster, until)
+
+
+@frozen
+class Depose(Fault):
+    """The other servers replace the leader, while one client keeps reading from it.
+
+    That client hears from no other server, but can still send to them. The other clients lose the
+    leader, and write to its successor. The leader hears only from one follower, the *witness*.
+    """
+
+    is_witness_cut_off: bool
+    """Whether the witness keeps following the leader. If not, it takes part in the election."""
+    for_us: int
+
+    def __str__(self) -> str:
+        side = "follows it" if self.is_witness_cut_off else "helps to replace it"
+        return (
+            f"one client reads from an isolated leader for {_ms(self.for_us)}, and the leader "
+            f"hears only from a witness that {side}"
+        )
+
+    def inject(self, cluster: SimCluster) -> bool:
+        leaders = cluster.servers_at(LEADER)
+        followers = [each for each in cluster.servers if each.engine and not each.leads]
+        clients = [each for each in cluster.clients if each.alive]
+        if len(leaders) != 1 or len(followers) < 2 or len(clients) < 2:
+            return False
+        witness = min(followers, key=lambda each: each.node_id)  # As clients choose.
+        self.begin(cluster, leaders[0], witness, clients[-1])
+        return True
+
+    def begin(
+        self, cluster: SimCluster, leader: SimServer, witness: SimServer, reader: SimClient
+    ) -> None:
+        """Start reading, and cut the network once the reader has had time to find a witness."""
+        cut_after_us = 5 * READ_INTERVAL_US
+        reader.keep_reading(cut_after_us + self.for_us)
+        cluster.world.after(cut_after_us, self._cut, cluster, leader, witness, reader)
+
+    def _cut(
+        self, cluster: SimCluster, leader: SimServer, witness: SimServer, reader: SimClient
+    ) -> None:
+        world = cluster.world
+        if world.healed:
+            return
+        world.note("network", f"{self}")
+        until = world.now + self.for_us
+        side = [leader, witness] if self.is_witness_cut_off else [leader]
+        for other in cluster.processes:
+            if other is reader or other in side:
+                continue
+            world.block(other.host, reader.host, until)
+            for server in side:
+                world.block(server.host, other.host, until)
+                if other is not witness:
+                    world.block(other.host, server.host, until)
+        for client in cluster.clients:
+            if client.alive and client is not reader:
+                client.submit_keyed()
 
 
 @frozen
