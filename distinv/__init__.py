@@ -43,6 +43,7 @@ if TYPE_CHECKING:
     from distinv.errors import HistoryMismatch as HistoryMismatch
     from distinv.errors import IdempotencyKeyReused as IdempotencyKeyReused
     from distinv.errors import IdentityInUse as IdentityInUse
+    from distinv.errors import ImportRejected as ImportRejected
     from distinv.errors import InsufficientStock as InsufficientStock
     from distinv.errors import InvalidLocation as InvalidLocation
     from distinv.errors import InvalidQuantity as InvalidQuantity
@@ -145,13 +146,14 @@ else:
         "distinv.wire.key_file": "new_key",
         "distinv.errors": """
             AlreadyExists AnswerNeeded BadDatagram ConfigError CorruptLog CountBelowCommitted
-            DistinvError HistoryMismatch IdempotencyKeyReused IdentityInUse InsufficientStock
-            InvalidLocation InvalidQuantity InvalidRequest InvalidSku ItemDiscontinued ItemNotEmpty
-            LeaderUnreachable LogLost LogUnavailable NoLeader NoQuorum NoServer NotFound
-            OutcomeUnknown Overloaded PermissionDenied PluginError QuantityExceeded Refused Rejected
-            ReservationClosed ReservationExpired StaleVersion StorageError StoreDamaged TimedOut
-            TooManyKeys TooManyLines Unavailable UnknownCount UnknownItem UnknownLocation
-            UnknownReservation UpgradeNeeded VersionMismatch WatchCompacted WrongEventLoop
+            DistinvError HistoryMismatch IdempotencyKeyReused IdentityInUse ImportRejected
+            InsufficientStock InvalidLocation InvalidQuantity InvalidRequest InvalidSku
+            ItemDiscontinued ItemNotEmpty LeaderUnreachable LogLost LogUnavailable NoLeader NoQuorum
+            NoServer NotFound OutcomeUnknown Overloaded PermissionDenied PluginError
+            QuantityExceeded Refused Rejected ReservationClosed ReservationExpired StaleVersion
+            StorageError StoreDamaged TimedOut TooManyKeys TooManyLines Unavailable UnknownCount
+            UnknownItem UnknownLocation UnknownReservation UpgradeNeeded VersionMismatch
+            WatchCompacted WrongEventLoop
         """,
         "distinv.import_report": "ImportReport",
         "distinv.layout": "Layout SkipRule",

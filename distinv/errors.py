@@ -3,6 +3,7 @@
 - `Refused`: The call had no effect, because of its arguments, the stock or the credential.
 - `Unavailable`: The command was not applied, and it is safe to retry.
 - `OutcomeUnknown`: The command may have been applied. Call `resolve` to find out.
+- `ImportRejected`: Correct the rejected lines, and import the file again.
 - `WatchCompacted`: Read the stock again, and restart the watch.
 - All others: Fix the configuration or the environment.
 
@@ -11,11 +12,12 @@ The first line of each class's docstring is its default message.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, ClassVar
+from typing import TYPE_CHECKING, ClassVar, cast
 
 from distinv._util import messages as _messages
 
 if TYPE_CHECKING:  # Only for annotations, because `model` imports this module.
+    from distinv.import_report import ImportReport
     from distinv.model import Level, Question, Shortage
 
 
@@ -386,6 +388,28 @@ class OutcomeUnknown(DistinvError, TimeoutError):
     ) -> None:
         super().__init__(message, seq=seq)
         self.idempotency_key = idempotency_key
+
+
+# --- Incomplete imports: correct the file -----------------------------------------------------
+
+
+class ImportRejected(DistinvError):
+    """An import has stopped at rejected lines.
+
+    Usually nothing was applied. If the stock changed after the file was checked, earlier lines may
+    have been, and the report's `outcome` is "partial".
+
+    Attributes:
+        report: The import's report, with its `errors` and `questions`.
+    """
+
+    code = "import_rejected"
+
+    def __init__(
+        self, message: str = "", *, report: ImportReport | None = None, seq: int | None = None
+    ) -> None:
+        super().__init__(message, seq=seq)
+        self.report = cast("ImportReport", report)  # Unpickling sets it after this call.
 
 
 # --- Interrupted watches: restart the watch ---------------------------------------------------

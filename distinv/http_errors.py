@@ -16,6 +16,7 @@ from distinv.api.json_values import plain_error
 from distinv.errors import (
     DistinvError,
     IdempotencyKeyReused,
+    ImportRejected,
     InvalidRequest,
     NotFound,
     OutcomeUnknown,
@@ -38,6 +39,7 @@ _ADDRESS = re.compile(
 
 _STATUSES: tuple[tuple[type[DistinvError], int], ...] = (
     (IdempotencyKeyReused, 422),
+    (ImportRejected, 422),
     (TooManyKeys, 503),
     (Rejected, 409),
     (InvalidRequest, 400),
@@ -83,7 +85,7 @@ def detail_of(error: DistinvError) -> str:
     The message may be shown to a caller who has not been authenticated.
     """
     text = " ".join(str(error).split())
-    is_about_the_request = isinstance(error, Rejected | NotFound | InvalidRequest)
+    is_about_the_request = isinstance(error, Rejected | NotFound | InvalidRequest | ImportRejected)
     return text if is_about_the_request else _ADDRESS.sub("(address hidden)", text)
 
 

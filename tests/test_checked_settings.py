@@ -12,6 +12,7 @@ from typing import Any
 from unittest.mock import create_autospec
 
 import pytest
+from support.files.reports import report_of
 
 from distinv import (
     Cluster,
@@ -105,7 +106,7 @@ def test_false_as_text_lifts_no_protection_of_the_stock() -> None:
     with InventoryStore() as store:
         store.put_item("MUG")
         before = store.seq
-        assert store.import_file("in.csv", kind="receive", create="false").errors
+        assert report_of(store.import_file, "in.csv", kind="receive", create="false").errors
         with pytest.raises(InvalidRequest, match="dry_run cannot be turned off"):
             store.import_file("in.csv", kind="receive", create=True, dry_run="no")
         with pytest.raises(InvalidRequest, match="dry_run cannot be turned off"):

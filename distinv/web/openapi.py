@@ -10,6 +10,7 @@ import msgspec
 from distinv import __version__, errors, model
 from distinv.api.json_values import details_of
 from distinv.client.client import InventoryClient
+from distinv.import_report import ImportReport
 from distinv.model import Change, Item, Level, Progress, Reservation
 from distinv.web.docstrings import description_of
 from distinv.web.downloads import PERIOD_HEADER
@@ -271,9 +272,10 @@ def _problem_schema(schemas: Schemas) -> dict[str, Any]:
         "skus": described(list[str], "With `unknown_item`, the SKUs that do not exist."),
         "outcome": described(str, "With `outcome_unknown`, the path that reports the outcome."),
     }
+    types = vars(model) | {"ImportReport": ImportReport}
     for name in dict.fromkeys([name for error in _ERRORS for name in details_of(error)]):
         having = [error for error in _ERRORS if name in details_of(error)]
-        kind = get_type_hints(having[0].__init__, localns=vars(model))[name]
+        kind = get_type_hints(having[0].__init__, localns=types)[name]
         listed_codes = ", ".join([f"`{error.code}`" for error in having])
         details[name] = described(kind, f"With {listed_codes}.")
     return {

@@ -12,6 +12,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 from partitioned_shop import SKUS, UNSOLD, A, B, C, client_of, memory_clusters, stock, stocked
+from support.files.reports import awaited_report, report_of
 
 from distinv import (
     ImportReport,
@@ -42,7 +43,7 @@ async def test_partition_creates_only_its_own_items(tmp_path: Path) -> None:
         for barcodes in (None, ["4006381333931"]):
             with pytest.raises(InvalidSku, match="belongs to partition 2"):
                 await first.put_item(B, barcodes=barcodes)
-        report = await first.import_file(path, kind="set")
+        report = await awaited_report(first.import_file(path, kind="set"))
         assert [(error.line, error.code) for error in report.errors] == [(3, InvalidSku.code)]
         assert await stock(shop) == UNSOLD
         await first.delete_item(LAYOUT_SKU)
@@ -101,7 +102,7 @@ async def asks(
     path = folder / "orders.csv"
     lines = [f"{order},{sku},1\n" for order in orders for sku in (A, B)]
     path.write_text(f"{headings},sku,quantity\n" + "".join(lines))
-    report = await shop.import_file(path, kind="orders", **options)
+    report = await awaited_report(shop.import_file(path, kind="orders", **options))
     return any("into these partitions" in error.message for error in report.errors)
 
 
@@ -223,7 +224,7 @@ async def test_record_of_an_older_release_applies_unless_items_were_merged(
     with InventoryStore(":memory:") as store:
         store.put_item(B if is_merged else A)
         store.put_item(LAYOUT_SKU, name="partition 1 of 3")
-        assert bool(store.import_file(path, kind="set", create=True).errors) != is_merged
+        assert bool(report_of(store.import_file, path, kind="set", create=True).errors) != is_merged
         if not is_merged:
             with pytest.raises(InvalidSku, match="delete the item 'distinv:partition'"):
                 store.put_item(C)

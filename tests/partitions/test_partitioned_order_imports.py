@@ -9,6 +9,7 @@ from pathlib import Path
 import anyio
 import pytest
 from partitioned_shop import ORDER, SOLD, UNSOLD, A, B, C, before, client_of, stock, stocked
+from support.files.reports import awaited_report
 from support.overwrites import send_overwrite
 
 from distinv import AnswerNeeded, InvalidRequest
@@ -43,7 +44,9 @@ async def test_older_export_does_not_sell_cancelled_orders(tmp_path: Path) -> No
     async with stocked() as (shop, _):
         for status, asked in (("void", 0), ("void", 0), ("paid", 5)):
             more = f"2,{B},1,{status}\n3,{C},1,{status}\n"
-            report = await shop.import_file(export(tmp_path / "a.csv", status, more), kind="orders")
+            report = await awaited_report(
+                shop.import_file(export(tmp_path / "a.csv", status, more), kind="orders")
+            )
             assert (report.refused, await stock(shop)) == (asked, UNSOLD)
 
 
@@ -72,7 +75,9 @@ async def test_reinstated_order_is_sold_again_once(tmp_path: Path) -> None:
             ("paid", None, 0, SOLD),
         ):
             path = export(tmp_path / "a.csv", status)
-            report = await shop.import_file(path, kind="orders", changed_orders=choice)
+            report = await awaited_report(
+                shop.import_file(path, kind="orders", changed_orders=choice)
+            )
             assert (report.refused, await stock(shop)) == (asked, levels)
 
 
@@ -125,7 +130,7 @@ async def test_cancellation_after_a_count_is_asked_about_per_order(tmp_path, tru
         path = export(tmp_path / "a.csv", "cancelled")
         with pytest.raises(InvalidRequest, match="cannot restock"):
             await shop.import_file(path, kind="orders", counted_cancellations="restock")
-        (question,) = (await shop.import_file(path, kind="orders")).questions
+        (question,) = (await awaited_report(shop.import_file(path, kind="orders"))).questions
         # The opening stock was received by hand, and is dated after the sale.
         not_by_hand = {"came_back": {f"1: {sku}": "yes" for sku in ORDER}}
         for options in question.answers[truth].added_to(not_by_hand), {}:
@@ -139,7 +144,7 @@ async def test_goods_that_were_put_back_by_hand_are_recorded_once(tmp_path: Path
         await shop.import_file(export(tmp_path / "a.csv"), kind="orders")
         await shop.receive({A: ORDER[A]})
         path = export(tmp_path / "a.csv", "returned")
-        (question,) = (await shop.import_file(path, kind="orders")).questions
+        (question,) = (await awaited_report(shop.import_file(path, kind="orders"))).questions
         for options in question.answers[1].options, {}:
             assert (await shop.import_file(path, kind="orders", **options)).errors == ()
             assert await stock(shop) == UNSOLD
@@ -149,7 +154,7 @@ async def test_goods_that_were_put_back_by_hand_are_recorded_once(tmp_path: Path
 async def test_unshipped_orders_stop_the_import_until_they_are_left_out(tmp_path: Path) -> None:
     async with stocked() as (shop, _):
         path = export(tmp_path / "orders.csv", "processing")
-        (question,) = (await shop.import_file(path, kind="orders")).questions
+        (question,) = (await awaited_report(shop.import_file(path, kind="orders"))).questions
         options = {"kind": "orders", **question.answers[0].options}
         report = await shop.import_file(path, **options)
         assert (report.errors, report.without_effect, await stock(shop)) == ((), 3, UNSOLD)

@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 from partitioned_shop import A, B, in_real_time, stocked
+from support.files.reports import awaited_report
 from support.files.text_imports import write_lines
 
 from distinv import InvalidRequest, LevelChange
@@ -20,7 +21,9 @@ async def test_partitioned_import_refuses_happened(tmp_path: Path) -> None:
     async with stocked() as (shop, _):
         with pytest.raises(InvalidRequest, match="partitioned"):
             await shop.import_file(path, kind="orders", happened=True)
-        assert "happened" not in str((await shop.import_file(path, kind="orders")).notes)
+        assert "happened" not in str(
+            (await awaited_report(shop.import_file(path, kind="orders"))).notes
+        )
 
 
 @in_real_time

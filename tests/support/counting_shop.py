@@ -3,6 +3,7 @@
 from datetime import UTC, datetime
 
 from distinv import InventoryStore, calls
+from support.files.reports import report_of
 
 SKUS = "ABCDEFGH"
 
@@ -22,7 +23,7 @@ class CountingShop(InventoryStore):
 
     def load(self, kind, *rows, **options):
         self.file.write_text("\n".join(rows))
-        return self.import_file(self.file, kind=kind, **options)
+        return report_of(self.import_file, self.file, kind=kind, **options)
 
     def stock(self, skus="A"):
         return [self.level(sku).on_hand for sku in skus]

@@ -18,6 +18,7 @@ import pytest
 from distinv import CountBelowCommitted, InsufficientStock, InventoryStore, calls
 from distinv.config import SECOND
 from distinv.model import datetime_of
+from support.files.reports import report_of
 from support.overwrites import send_overwrite
 from support.signed_stock import Event, Figure, Move, Order, Paperwork, SignedLevel
 
@@ -377,8 +378,13 @@ class History:
         self.file.write_text(f"sku,location,{amount},reference\n{row}\n")
         seq = self.store.seq
         answers = {"shortfalls": "clear"} if kind == "set" else {}
-        report = self.store.import_file(
-            self.file, kind=kind, import_id=name, occurred_at="now", **answers
+        report = report_of(
+            self.store.import_file,
+            self.file,
+            kind=kind,
+            import_id=name,
+            occurred_at="now",
+            **answers,
         )
         assert report.applied == is_allowed
         if not is_allowed:

@@ -19,7 +19,7 @@ from distinv.cli.files.remembering import NextFile, Remembered
 from distinv.cli.migrations.remembered import load_old_mappings
 from distinv.cli.output import say
 from distinv.cli.progress import progress_bar
-from distinv.errors import AnswerNeeded, InvalidRequest, StorageError
+from distinv.errors import AnswerNeeded, ImportRejected, InvalidRequest, StorageError
 from distinv.files.doubts import new_columns, with_new_columns
 from distinv.files.reviewing.comparing import roles_in
 from distinv.files.reviewing.review import LayoutReview, combined, confirmed
@@ -243,6 +243,8 @@ def _import(options: argparse.Namespace, arguments: dict[str, Any]) -> ImportRep
                 options,
                 lambda client: client.import_file(options.file, progress=progress, **arguments),
             )
+    except ImportRejected as error:
+        return error.report
     finally:
         logger.removeFilter(mute)
 

@@ -4,6 +4,7 @@ import pickle
 
 import anyio
 import pytest
+from support.files.reports import report_of
 
 import distinv
 from distinv import InsufficientStock, InventoryStore, Limits, Refused, Rejected, calls
@@ -162,7 +163,7 @@ def test_import_names_the_open_orders_that_prevent_a_line(store, tmp_path, dry_r
     store.reserve({"B": 4}, location="annex")
     path = tmp_path / "stock.csv"
     path.write_text("sku,quantity,location\nB,3,annex\n")
-    report = store.import_file(path, kind="set", dry_run=dry_run)
+    report = report_of(store.import_file, path, kind="set", dry_run=dry_run)
     assert "open orders need 4 of the 5 on hand" in report.errors[0].message
 
 

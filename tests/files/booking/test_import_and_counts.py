@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from support.files.reports import report_of
 
 from distinv import ImportReport, InventoryStore, Line, calls
 
@@ -22,7 +23,7 @@ def _in_temporary_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Non
 
 def load(store: InventoryStore, kind: str, rows: str, **options: Any) -> ImportReport:
     Path("file.csv").write_text(rows.replace(" ", "\n"))
-    return store.import_file("file.csv", kind=kind, **options)
+    return report_of(store.import_file, "file.csv", kind=kind, **options)
 
 
 @pytest.mark.slow

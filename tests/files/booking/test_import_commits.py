@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 from support.checked_store import intercept
+from support.files.reports import report_of
 
 from distinv import InsufficientStock, InventoryStore, calls
 from distinv.api.backend import WINDOW, backend_of
@@ -70,7 +71,9 @@ def test_rejected_order_stops_the_import_as_early_as_on_a_cluster(
 
     seq_of_preview = store.seq
     intercept(store, "begin_each", begin)
-    report = store.import_file(write_orders(tmp_path, "A" * before + "B" + "A" * 60), kind="orders")
+    report = report_of(
+        store.import_file, write_orders(tmp_path, "A" * before + "B" + "A" * 60), kind="orders"
+    )
     assert report.refused == 1
     earlier_groups = before - before % sending._ORDERS_AT_ONCE
     assert report.applied == sold_after_crash(store) == earlier_groups + WINDOW - 1

@@ -2,6 +2,7 @@
 
 import pytest
 from support.dated_shop import DatedShop, hour
+from support.files.reports import report_of
 from support.files.text_imports import write_lines
 from support.inventory.archiving import archive_up_to
 from support.overwrites import overwrite_call, send_overwrite
@@ -78,7 +79,9 @@ def test_cancellation_after_a_count_asks(shop, doubt, tmp_path, line, back, is_l
         shop.apply_count(count)
     lines = "reference,sku,quantity,cancelled_quantity,status", line
     path = write_lines(tmp_path, *lines)
-    (question,) = shop.at(12).import_file(path, kind="orders", changed_orders="update").questions
+    (question,) = report_of(
+        shop.at(12).import_file, path, kind="orders", changed_orders="update"
+    ).questions
     truth = question.answers[0 if is_left_out else 1]
     assert not doubt(*lines, changed_orders="update", **truth.options)
     assert not doubt(*lines, changed_orders="update")

@@ -7,6 +7,7 @@ import random
 from collections import Counter
 
 import pytest
+from support.files.reports import report_of
 
 from distinv import InventoryStore
 
@@ -21,7 +22,7 @@ class Shop(InventoryStore):
     def load(self, kind, headings, rows, **options):
         """Import rows that are separated by spaces."""
         self.file.write_text("\n".join([headings, *rows.split()]) + "\n")
-        return self.import_file(self.file, kind=kind, **options)
+        return report_of(self.import_file, self.file, kind=kind, **options)
 
     def book(self, *arguments, **options):
         report = self.load(*arguments, **options)
@@ -30,7 +31,7 @@ class Shop(InventoryStore):
 
     def load_items(self, *items, **options):
         self.file.write_text(json.dumps(items))
-        return self.import_file(self.file, kind="items", **options)
+        return report_of(self.import_file, self.file, kind="items", **options)
 
     def stock(self):
         return [self.level(sku).on_hand for sku in PARTS]

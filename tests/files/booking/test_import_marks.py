@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 from support.files.order_imports import PLAIN, STATUS, OrderImportStore, counts
+from support.files.reports import report_of
 from support.overwrites import send_overwrite
 
 from distinv import ImportReport, calls
@@ -29,7 +30,7 @@ def shop(tmp_path: Path) -> Iterator[OrderImportStore]:
 def load(shop: OrderImportStore, kind: Any, *lines: str, **options: Any) -> ImportReport:
     path = shop.folder / "file.csv"
     path.write_text("\n".join(lines))
-    return shop.import_file(path, kind=kind, **options)
+    return report_of(shop.import_file, path, kind=kind, **options)
 
 
 @pytest.mark.parametrize("note", AMENDED)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from datetime import UTC, datetime, timedelta
 
 import pytest
+from support.files.reports import report_of
 
 from distinv import InventoryStore, Line
 
@@ -32,7 +33,7 @@ def store():
 def test_negative_stock_counts_as_zero_once_answered(store, tmp_path, text, expected):
     file = tmp_path / "stock.csv"
     file.write_text(text)
-    (question,) = store.import_file(file, kind="set").questions
+    (question,) = report_of(store.import_file, file, kind="set").questions
     preview = store.import_file(file, kind="set", dry_run=True, **question.answers[0].options)
     report = store.import_file(file, kind="set", layout=preview.layout)
     assert store.level("MUG").on_hand == expected
@@ -48,7 +49,7 @@ def net(store, sku="MUG"):
 def test_negative_stock_becomes_a_shortfall_that_can_be_undone(store, tmp_path, import_id):
     file = tmp_path / "stock.csv"
     file.write_text("sku,on_hand\nMUG,-3\nCUP,-1\nJUG,4\n")
-    (question,) = store.import_file(file, kind="set").questions
+    (question,) = report_of(store.import_file, file, kind="set").questions
     preview = store.import_file(file, kind="set", dry_run=True, **question.answers[1].options)
     assert preview.new_shortfalls == (Line("MUG", 3, "main"), Line("CUP", 1, "main"))
     report = store.import_file(file, kind="set", layout=preview.layout, import_id=import_id)
@@ -86,7 +87,9 @@ def test_count_sheet_cannot_book_a_shortfall(store, tmp_path):
     file = tmp_path / "stock.csv"
     file.write_text("sku,on_hand\nMUG,-3\n")
     count = store.open_count()
-    report = store.import_file(file, kind="count", count=count, negative_stock="shortfall")
+    report = report_of(
+        store.import_file, file, kind="count", count=count, negative_stock="shortfall"
+    )
     (question,) = report.questions
     assert [answer.options for answer in question.answers] == [{"negative_stock": "zero"}]
 

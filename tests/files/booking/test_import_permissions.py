@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from support.files.reports import report_of
 from support.files.text_imports import write_lines
 
 from distinv import InventoryStore, PermissionDenied
@@ -32,7 +33,7 @@ def test_one_forbidden_location_stops_the_whole_import(
     path = write_lines(tmp_path, *lines)
     for report in (
         store.import_file(path, kind="receive", dry_run=True),
-        store.import_file(path, kind="receive"),
+        report_of(store.import_file, path, kind="receive"),
     ):
         (error,) = report.errors
         assert (report.applied, error.line, error.code) == (0, 1_202, "permission_denied")
@@ -47,7 +48,7 @@ def test_import_creates_nothing_without_permission_to_edit_the_catalog(
 ) -> None:
     backend_of(store).claims = make_claims("kim", "warehouse")
     path = write_lines(tmp_path, "sku,on_hand,location", "MUG,3,south", "CUP,1,south", "MUG,2,west")
-    report = store.import_file(path, kind="set", create=True)
+    report = report_of(store.import_file, path, kind="set", create=True)
     assert (report.applied, [error.line for error in report.errors]) == (0, [3, 4])
     assert all("needs the 'catalogue' right" in error.message for error in report.errors)
     assert len(store.list_items()) == 1

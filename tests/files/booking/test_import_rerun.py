@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 from support.checked_store import CheckedStore
+from support.files.reports import report_of
 from support.files.text_imports import TextImporter
 
 from distinv.errors import InvalidRequest
@@ -118,7 +119,7 @@ def test_rejected_lines_file_includes_inherited_values(shop: TextImporter) -> No
     shop.store.put_item("FLOUR", unit="kg", scale=3)
     shop.run("sku,quantity\nFLOUR,1.5\nRICE,2\n", "receive", refused_to=rest)
     shop.store.put_item("RICE", unit="kg", scale=3)
-    report = shop.store.import_file(rest, kind="receive")
+    report = report_of(shop.store.import_file, rest, kind="receive")
     assert "could be in kg" in report.errors[0].message
 
 
@@ -183,7 +184,7 @@ def test_rejected_line_keeps_the_location_of_its_sheet(shop: TextImporter, more:
         sheet.write_row(0, 0, ["sku", "quantity", *more])
         sheet.write_row(1, 0, ["C", 3])
     shop.store.put_location("north")
-    shop.store.import_file(path, kind="receive", refused_to=rest)
+    report_of(shop.store.import_file, path, kind="receive", refused_to=rest)
     shop.store.put_item("C")
     shop.store.import_file(rest, kind="receive")
     assert shop.store.level("C", "north").on_hand == 3

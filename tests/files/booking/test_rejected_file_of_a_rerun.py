@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from support.files.reports import report_of
 
 from distinv import InventoryStore
 
@@ -39,7 +40,7 @@ def test_rerun_does_not_list_a_booked_line(shop, tmp_path, second_file, disconti
     for sku in discontinued:
         shop.put_item(sku, discontinued=True)
     path.write_text(HEADINGS + second_file)
-    shop.import_file(path, **job | options)
+    report_of(shop.import_file, path, **job | options)
     assert shop.level("MUG").on_hand == 5
     assert "BOWL" in rest.read_text("utf-8")
     assert "MUG" not in rest.read_text("utf-8")

@@ -2,6 +2,7 @@
 
 import pytest
 from support.dated_shop import DatedShop, hour
+from support.files.reports import report_of
 from support.files.text_imports import write_lines
 
 from distinv import AnswerNeeded, InvalidRequest
@@ -34,7 +35,7 @@ def load(shop, tmp_path):
         for words in answers:
             before = shop.mugs
             try:
-                (question,) = shop.import_file(path, kind="orders", **options).questions
+                (question,) = report_of(shop.import_file, path, kind="orders", **options).questions
             except AnswerNeeded as error:
                 (question,) = error.questions
             assert shop.mugs == before
@@ -244,7 +245,7 @@ def answer_all(shop, path, *labels):
     options = {}
     for words in labels:
         try:
-            questions = shop.import_file(path, kind="orders", **options).questions
+            questions = report_of(shop.import_file, path, kind="orders", **options).questions
         except AnswerNeeded as error:
             questions = error.questions
         (chosen,) = [each for asked in questions for each in asked.answers if words in each.label]

@@ -19,6 +19,7 @@ from support.files.order_imports import (
     OrderImportStore,
     counts,
 )
+from support.files.reports import report_of
 from support.inventory.archiving import archive_up_to
 from support.sweeps import sweep
 
@@ -328,7 +329,7 @@ def test_order_whose_first_line_is_not_its_earliest_is_replayed(shop: OrderImpor
 def test_file_of_rejected_lines_keeps_the_status_of_an_order(shop: OrderImportStore) -> None:
     rest = shop.folder / "rest.csv"
     shop.load("Order,SKU,Qty,Status", "1,,,zzz 1,A,2,", on_error="skip", refused_to=rest)
-    assert shop.import_file(rest, kind="orders").questions[0].subject == "zzz"
+    assert report_of(shop.import_file, rest, kind="orders").questions[0].subject == "zzz"
 
 
 # --- cancellations and returns ----------------------------------------------------------------

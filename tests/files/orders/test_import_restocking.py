@@ -4,6 +4,7 @@ import csv
 
 import pytest
 from support.dated_shop import DatedShop, hour
+from support.files.reports import report_of
 from support.files.text_imports import write_lines
 
 from distinv import Layout
@@ -28,7 +29,9 @@ def load(shop, tmp_path):
     def load(at, cells, more="cancelled_at", asks=False, **options):
         headings = f"reference,occurred_at,note,sku,quantity,cancelled_quantity,status,{more}"
         path = write_lines(tmp_path, headings, f"1,{hour(8)},export {at},MUG,{cells}")
-        report = shop.at(at).import_file(path, kind="orders", changed_orders="update", **options)
+        report = report_of(
+            shop.at(at).import_file, path, kind="orders", changed_orders="update", **options
+        )
         assert bool(report.errors) == asks
         return report
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 from support.dated_shop import DatedShop
+from support.files.reports import report_of
 
 from distinv import AnswerNeeded
 
@@ -16,7 +17,7 @@ class Shop(DatedShop):
     def sell(self, *lines, **options):
         self.file.write_text("\n".join(lines))
         options["unnumbered_sales"] = "Receipt" not in lines[0]
-        return self.import_file(self.file, kind="orders", **options)
+        return report_of(self.import_file, self.file, kind="orders", **options)
 
     def answer(self, words, *lines, **options):
         with pytest.raises(AnswerNeeded) as asked:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from support.files.reports import report_of
 
 from distinv import AnswerNeeded, InventoryStore
 
@@ -96,7 +97,7 @@ def test_main_is_offered_only_for_the_one_store_of_a_shop_without_branches(
     path = tmp_path / "sales.csv"
     lines = [f"T{number},MUG,2,{store}\n" for number, store in enumerate(stores)]
     path.write_text("Order,SKU,Qty,Location\n" + "".join(lines))
-    report = shop.import_file(path, kind="orders")
+    report = report_of(shop.import_file, path, kind="orders")
     offered = [answer for question in report.questions for answer in question.answers]
     assert bool(offered) == is_offered
     if is_offered:

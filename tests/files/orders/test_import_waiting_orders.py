@@ -2,6 +2,7 @@
 
 import pytest
 from support.dated_shop import hour
+from support.files.reports import report_of
 from support.files.waiting_shop import (
     ETSY,
     PLAIN,
@@ -170,7 +171,7 @@ def test_order_waits_without_stock_and_ships_into_a_shortfall(shop):
 
 def test_sale_cannot_take_the_goods_of_an_earlier_waiting_order(shop):
     path = shop.write(PLAIN, "1,MUG,18,processing", "2,MUG,3,completed")
-    (error,) = shop.import_file(path, kind="orders").errors
+    (error,) = report_of(shop.import_file, path, kind="orders").errors
     assert (error.line, error.code, shop.stock()) == (3, "insufficient_stock", (20, 0))
 
 
@@ -183,7 +184,7 @@ def test_last_units_of_a_discontinued_item_can_wait(shop):
 def test_unsellable_location_rejects_a_waiting_order(shop):
     shop.put_location("quarantine", sellable=False)
     path = shop.write(f"{PLAIN},location", "1,MUG,3,processing,quarantine")
-    (error,) = shop.import_file(path, kind="orders").errors
+    (error,) = report_of(shop.import_file, path, kind="orders").errors
     assert error.code == "invalid_location"
 
 

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from support.files.reports import report_of
 from support.prepared_stores import prepared
 
 from distinv import AnswerNeeded, InventoryStore, Question
@@ -507,7 +508,7 @@ def test_sum_in_the_last_line_does_not_become_an_item(
 ) -> None:
     path = written(tmp_path, text)
     layout = store.import_file(path, kind="set", dry_run=True).layout if has_layout else None
-    assert store.import_file(path, kind="set", layout=layout).refused == refused
+    assert report_of(store.import_file, path, kind="set", layout=layout).refused == refused
     assert store.import_file(path, kind="set", layout=layout, create=True).applied == 3
 
 
@@ -623,7 +624,7 @@ def test_list_of_serial_numbers_can_be_counted(store: InventoryStore, tmp_path: 
 
 def test_negative_quantity_is_not_subtracted(store: InventoryStore, tmp_path: Path) -> None:
     path = written(tmp_path, "sku,qty / CUP,-2")
-    (error,) = store.import_file(path, kind="adjust", columns={"qty": "subtract"}).errors
+    (error,) = report_of(store.import_file, path, kind="adjust", columns={"qty": "subtract"}).errors
     assert "cannot be negative" in error.message
 
 
@@ -652,7 +653,7 @@ def test_missing_location_is_rejected_in_any_line(
     store: InventoryStore, tmp_path: Path, form: str
 ) -> None:
     path = written(tmp_path, "sku,Stock,Warehouse / CUP,1, / JUG,2,harbour", form)
-    (error,) = store.import_file(path, kind="set").errors
+    (error,) = report_of(store.import_file, path, kind="set").errors
     assert "the location is missing" in error.message
 
 

@@ -10,6 +10,7 @@ from struct import pack
 
 import openpyxl
 import pytest
+from support.files.reports import report_of
 
 from distinv import AnswerNeeded, InventoryStore, Layout
 from distinv.testing.fuzzing.inputs.workbooks import packed
@@ -86,7 +87,9 @@ def test_only_real_stock_is_set(shop: InventoryStore, path: Path, text: str, sto
     path.write_text(text)
     layout = shop.import_file(path, kind="set", dry_run=True).layout
     assert layout is not None
-    report = shop.import_file(path, kind="set", layout=Layout.from_toml(layout.to_toml()))
+    report = report_of(
+        shop.import_file, path, kind="set", layout=Layout.from_toml(layout.to_toml())
+    )
     assert (shop.available("PEN"), bool(report.errors)) == (stock, stock == 9)
 
 
@@ -146,7 +149,10 @@ def test_misread_name_gets_no_stock(shop: InventoryStore, path: Path, line: str)
     shop.put_item("Cană")
     shop.put_location("Győr")
     path.write_text(f"sku,location,on_hand\n{line},3\n", "cp1250")
-    assert "did you mean" in shop.import_file(path, kind="set", encoding="cp1252").errors[0].message
+    assert (
+        "did you mean"
+        in report_of(shop.import_file, path, kind="set", encoding="cp1252").errors[0].message
+    )
     assert [level.on_hand for level in shop.iter_levels()] == [9]
 
 
@@ -255,7 +261,7 @@ def test_number_of_another_day_is_no_repeat(shop: InventoryStore, path: Path, te
     path.write_text(text.format("2025-03-01"))
     shop.import_file(path, kind="orders")
     path.write_text(text.format("2025-03-02"))
-    assert "daily_numbers" in shop.import_file(path, kind="orders").errors[0].message
+    assert "daily_numbers" in report_of(shop.import_file, path, kind="orders").errors[0].message
     assert shop.import_file(path, kind="orders", daily_numbers=True).applied == 1
 
 

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 from attrs import evolve
+from support.files.reports import report_of
 
 from distinv import AnswerNeeded, ImportReport, InvalidRequest, InventoryStore, Layout
 from distinv.files.parsing import workbook
@@ -248,7 +249,9 @@ def test_layout_of_scans_makes_no_sku_of_two_cells(job: Job, heading: str, is_ol
         job.forget_origins()
     job.path.write_text(f"{heading}\nBOLT;30\nNUT;4\n")
     with suppress(InvalidRequest):
-        assert job.store.import_file(job.path, kind="set", layout=job.layout).applied == 0
+        assert (
+            report_of(job.store.import_file, job.path, kind="set", layout=job.layout).applied == 0
+        )
 
 
 def test_word_in_every_order_is_not_taken_for_free_text(job: Job) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from support.files.reports import report_of
 
 from distinv import AnswerNeeded, InventoryStore, Layout
 
@@ -22,7 +23,7 @@ class Shop:
 
     def load(self, text, kind="set", **options):
         self.path.write_text(text, "utf-8")
-        return self.store.import_file(self.path, kind=kind, **options)
+        return report_of(self.store.import_file, self.path, kind=kind, **options)
 
     def book(self, text, kind="set", **options):
         report = self.load(text, kind, **BY_NAME | options)

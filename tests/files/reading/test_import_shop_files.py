@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 from support.checked_store import CheckedStore
+from support.files.reports import report_of
 from support.prepared_stores import prepared
 
 from distinv import AnswerNeeded
@@ -35,7 +36,7 @@ def goods(tmp_path: Path) -> Any:
 def imported(store: CheckedStore, folder: Path, text: str, kind: Any, **options: Any) -> Any:
     path = folder / "file.csv"
     path.write_text(text, "utf-8", newline="")
-    return store.import_file(path, kind=kind, **options)
+    return report_of(store.import_file, path, kind=kind, **options)
 
 
 def stock(store: CheckedStore) -> dict[str, int]:

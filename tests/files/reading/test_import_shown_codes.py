@@ -7,6 +7,7 @@ from struct import pack
 
 import pytest
 import xlsxwriter
+from support.files.reports import report_of
 
 from distinv import InventoryStore
 from distinv.files.parsing import workbook
@@ -84,6 +85,6 @@ def test_letter_in_place_of_a_digit_is_not_a_number(tmp_path, sku, quantity):
     (tmp_path / "file").write_text(f"sku,on_hand\n{sku},{quantity}\n")
     with InventoryStore() as store:
         store.put_item("MUG")
-        (error,) = store.import_file(tmp_path / "file", kind="set").errors
+        (error,) = report_of(store.import_file, tmp_path / "file", kind="set").errors
         assert error.message == f"the quantity '{quantity}' is not a number"
         assert list(store.iter_levels()) == []

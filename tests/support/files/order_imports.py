@@ -7,6 +7,7 @@ from typing import Any
 
 from distinv import ImportReport, calls
 from support.checked_store import ClockedStore
+from support.files.reports import report_of
 
 PLAIN = "reference,sku,quantity"
 STATUS = f"{PLAIN},status"
@@ -26,7 +27,7 @@ class OrderImportStore(ClockedStore):
         """Import rows that are separated by spaces. An underscore in a row stands for a space."""
         path = self.folder / "orders.csv"
         path.write_text("\n".join([headings, *[at.replace("_", " ") for at in rows.split()]]))
-        report = self.import_file(path, kind="orders", **options)
+        report = report_of(self.import_file, path, kind="orders", **options)
         if not report.errors and not report.dry_run:
             assert report.lines == report.applied + report.replayed + report.without_effect
         return report

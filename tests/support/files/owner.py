@@ -14,6 +14,7 @@ from typing import Any
 from attrs import field, frozen
 
 from distinv import Answer, AnswerNeeded, ImportReport, InvalidRequest, InventoryStore, Question
+from support.files.reports import report_of
 
 QUESTIONS_PER_FILE_MAX = 20
 SAVED_OPTIONS = {"daily_numbers", "hours", "sales_reports", "source"}
@@ -130,7 +131,7 @@ class Owner:
             options["layout"] = self.layouts[facts.source]
         for _ in range(QUESTIONS_PER_FILE_MAX):
             try:
-                report = self.store.import_file(path, **options)
+                report = report_of(self.store.import_file, path, **options)
             except AnswerNeeded as error:
                 questions = error.questions
             else:

@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Any
 
 from distinv import ImportReport, InventoryStore
+from support.files.reports import report_of
 
 
 def write_lines(folder: Path, *lines: str) -> Path:
@@ -27,7 +28,7 @@ class TextImporter:
         self.path.write_bytes(data.encode() if isinstance(data, str) else data)
         if kind is not None:
             options["kind"] = kind
-        return self.store.import_file(self.path, **self._defaults | options)
+        return report_of(self.store.import_file, self.path, **self._defaults | options)
 
     def load(self, kind: str, *rows: str, **options: Any) -> ImportReport:
         return self.run("\n".join(rows), kind, **options)

@@ -9,6 +9,7 @@ from typing import Any
 
 from distinv import AnswerNeeded, ImportReport, Question
 from support.dated_shop import DatedShop, hour
+from support.files.reports import report_of
 
 PLAIN = "reference,sku,quantity,status"
 WOO = "Order Number,Order Status,Order Date,SKU,Quantity"
@@ -69,7 +70,9 @@ class WaitingShop(DatedShop):
         """Return the questions of an import, which must book nothing."""
         seq = self.seq
         try:
-            questions = self.import_file(self.write(*lines), kind="orders", **options).questions
+            questions = report_of(
+                self.import_file, self.write(*lines), kind="orders", **options
+            ).questions
         except AnswerNeeded as error:
             questions = error.questions
         assert self.seq == seq
@@ -84,7 +87,7 @@ class WaitingShop(DatedShop):
         path = self.write(*lines)
         before = self._figures()
         preview = self.import_file(path, kind="orders", dry_run=True, **options)
-        report = self.import_file(path, kind="orders", **options)
+        report = report_of(self.import_file, path, kind="orders", **options)
         assert report.errors == (), report.errors
         assert report.lines == report.applied + report.replayed + report.without_effect
         changes = self._figures()

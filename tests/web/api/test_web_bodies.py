@@ -76,7 +76,8 @@ async def test_concurrent_imports_are_limited(distinv_cluster, monkeypatch):
 @pytest.mark.slow
 async def test_import_without_stock_names_the_parameter_happened(call):
     body = b"sku,quantity\nMUG,-5000\n"
-    refused = (await call("POST", "/imports/adjust", body=body)).json
-    assert "happened=true" in refused["notes"][-1]
+    refused = await call("POST", "/imports/adjust", body=body)
+    assert (refused.status, refused.json["code"]) == (422, "import_rejected")
+    assert "happened=true" in refused.json["report"]["notes"][-1]
     report = (await call("POST", "/imports/adjust?happened=true&dry_run=true", body=body)).json
     assert [line["sku"] for line in report["new_shortfalls"]] == ["MUG"]
