@@ -15,9 +15,11 @@ from distinv.api.periods import describe_period
 from distinv.errors import InvalidRequest, StorageError
 from distinv.files.export.writing import (
     Numeral,
-    first_altered_cell,
+    first_altered,
     replacing,
     spreadsheet_rows,
+    texts_in,
+    wrapped_formulas,
     write_rows,
 )
 from distinv.files.parsing.cells import check_separator
@@ -125,13 +127,23 @@ class ExportFile:
         )
 
     def _checked(self, rows: Iterator[Sequence[Any]]) -> Iterator[Sequence[Any]]:
-        """Yield the rows until the export is cancelled, and look for a cell to warn of."""
+        """Yield the rows until the export is cancelled."""
         is_plain_csv = self.format == "csv" and not self.for_excel
         while batch := list(islice(rows, _BATCH_ROWS)):
             self._check_cancelled()
-            if is_plain_csv and self._altered_cell is None:
-                self._altered_cell = first_altered_cell(batch)
-            yield from batch
+            yield from self._without_formulas(batch) if is_plain_csv else batch
+
+    def _without_formulas(self, rows: Sequence[Sequence[Any]]) -> Sequence[Sequence[Any]]:
+        """Return the rows for plain CSV, and look for a cell to warn of."""
+        texts = texts_in(rows)
+        if self._altered_cell is None:
+            self._altered_cell = first_altered(texts)
+        wrapped = wrapped_formulas(texts)
+        if not wrapped:
+            return rows
+        return [
+            [wrapped.get(cell, cell) if type(cell) is str else cell for cell in row] for row in rows
+        ]
 
     def _warnings(self) -> tuple[str, ...]:
         if self._altered_cell is None:

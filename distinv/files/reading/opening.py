@@ -10,10 +10,12 @@ from itertools import pairwise, takewhile
 from pathlib import Path
 
 from attrs import evolve
+from msgspec.structs import replace
 
 from distinv._util.messages import Message
 from distinv.errors import InvalidRequest
 from distinv.files.export.exporting import is_exported
+from distinv.files.export.writing import unwrapped_formula
 from distinv.files.parsing.cells import (
     COLUMNS_MAX,
     SEPARATORS,
@@ -126,6 +128,20 @@ def _recognize_export(table: Table, heading_row: CellRow, encoding: str) -> None
     common_elsewhere = {"date"} if table.kind == "orders" else {"lot", "status"}
     own_headings = set(table.wanted.all) - common_elsewhere
     table.is_literal = table.is_export or set(table.headings) <= own_headings
+    if table.is_literal and encoding:
+        table.source = _with_formulas_unwrapped(table.source)
+
+
+def _with_formulas_unwrapped(source: Rows) -> Rows:
+    """Restore the texts that a plain CSV export has kept a spreadsheet from running."""
+
+    def rows(heading: int, width: int) -> Iterator[CellRow]:
+        for row in source(heading, width):
+            if '="' in "".join(row.cells):  # This test only saves time.
+                row = replace(row, cells=list(map(unwrapped_formula, row.cells)))
+            yield row
+
+    return rows
 
 
 def _locate_sheet(table: Table, sheet: str, expected_sheet: str) -> None:

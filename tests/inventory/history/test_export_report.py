@@ -1,5 +1,6 @@
 """The format that an export chooses, and the period and the warnings that it reports."""
 
+import csv
 import json
 import zipfile
 from datetime import UTC, datetime, timedelta
@@ -31,7 +32,7 @@ def test_suffix_chooses_the_format_unless_one_is_given(store, tmp_path, name, st
     assert path.read_bytes().startswith(b'"sku"')
 
 
-@pytest.mark.parametrize("sku", ["=1+1", "00417", "-A1", "4006381333931", "1E5", "3-4", "SEPT2"])
+@pytest.mark.parametrize("sku", ["00417", "4006381333931", "1E5", "3-4", "SEPT2"])
 @pytest.mark.parametrize("what", ["levels", "items", "report"])
 def test_plain_csv_warns_once_of_cells_that_a_spreadsheet_changes(store, tmp_path, sku, what):
     store.put_item(sku, name=sku)
@@ -44,6 +45,48 @@ def test_plain_csv_warns_once_of_cells_that_a_spreadsheet_changes(store, tmp_pat
     assert f'\n"{sku}",' in path.read_text()
     assert store.export(path, what=what, for_excel=True).warnings == ()
     assert store.export(path, what=what, format="jsonl").warnings == ()
+
+
+FORMULAS = ["=1+1", "+A", "-A1", "@SUM(A1)", '=HYPERLINK("x")', '="=1"', '="007"', "-1+1"]
+
+
+@pytest.mark.parametrize("what", ["levels", "items", "report"])
+def test_plain_csv_wraps_only_the_text_that_a_spreadsheet_would_run(store, tmp_path, what):
+    harmless = ["-5", "-", "'=1", "A=1"]
+    for sku in FORMULAS + harmless:
+        store.put_item(sku)
+        store.receive({sku: 1})
+    path = tmp_path / "a.csv"
+    assert store.export(path, what=what).warnings == ()
+    with path.open(newline="") as file:
+        skus = {row["sku"] for row in csv.DictReader(file)}
+    wrapped = ['="' + text.replace('"', '""') + '"' for text in FORMULAS]
+    assert skus == {"FLOUR", *harmless, *wrapped}
+
+
+@pytest.mark.parametrize("separator", [",", ";"])
+def test_import_restores_the_formulas_of_a_plain_csv_export(store, tmp_path, separator):
+    store.put_location("=van")
+    for number, sku in enumerate([*FORMULAS, "'=1"]):
+        store.put_item(sku, name=f"\t{sku}", barcodes=[f"+H{number}"])
+        store.receive({sku: 2}, location="=van")
+    items = tmp_path / "items.csv"
+    levels = tmp_path / "levels.csv"
+    store.export(items, what="items", separator=separator)
+    store.export(levels, separator=separator)
+    with items.open(newline="") as file:
+        cells = [cell.strip() for row in csv.reader(file, delimiter=separator) for cell in row]
+    assert all(cell.startswith('="') for cell in cells if cell.startswith(tuple("=+-@")))
+
+    def contents(inventory):
+        described = [(item.sku, item.name, item.barcodes) for item in inventory.iter_items()]
+        stock = [(level.sku, level.location, level.on_hand) for level in inventory.iter_levels()]
+        return described, stock
+
+    with InventoryStore() as copy:
+        copy.import_file(items, kind="items")
+        copy.import_file(levels, kind="set")
+        assert contents(copy) == contents(store)
 
 
 @pytest.mark.slow
