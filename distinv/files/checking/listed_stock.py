@@ -17,6 +17,8 @@ from distinv.files.checking.shortfalls import (
     exported_shortfalls,
 )
 from distinv.files.checking.units import UnitConverter
+from distinv.files.export.exporting import SELLABLE_COLUMN
+from distinv.files.reading.cell_formats import clean
 from distinv.files.reading.import_rows import FileKind, ImportRow
 from distinv.files.reading.table import Table
 from distinv.files.reporting import can_report
@@ -26,6 +28,7 @@ from distinv.files.web_shops.woocommerce_lists import (
     check_nothing_left_since,
     is_woocommerce_list,
 )
+from distinv.files.words import NO
 from distinv.inventory.protocol import rules
 from distinv.inventory.protocol.level_key import LevelKey
 
@@ -48,6 +51,19 @@ def with_negative_stock(kind: FileKind, backend: Backend, table: Table) -> FileK
 def _is_answered(kind: FileKind, table: Table) -> bool:
     choice = table.options.negative_stock
     return choice == "zero" or (choice == "shortfall" and kind.can_be_short)
+
+
+def exported_as_unsellable(table: Table, rows: Rows) -> set[str]:
+    """Return the locations that distinv's own export states to be unsellable."""
+    if SELLABLE_COLUMN not in table.headings:
+        return set()
+    position = table.headings.index(SELLABLE_COLUMN)
+    lines = {
+        row.line
+        for row in table.cell_rows()
+        if position < len(row.cells) and clean(str(row.cells[position])).casefold() in NO
+    }
+    return {row.location for row in rows() if row.line in lines}
 
 
 class ListedStock:
