@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 from support.file_cluster import FileCluster, running
 
+from distinv import ImportRejected, Line, PermissionDenied
 from distinv.credentials import make_claims, write_credential
 from distinv.wire.keyring import make_credential
 
@@ -62,6 +63,26 @@ async def test_answer_that_adds_no_stock_needs_no_right_to_count(clients, load, 
     await load(job, "17,MUG,3,completed,main")
     rows = "17,MUG,3,cancelled,main", "18,MUG,2,completed,main"
     report = await load(job, *rows, came_back={"17": chosen})
-    assert (report.applied, report.without_effect) == (1, 1)
-    assert any("cannot be recorded" in note for note in report.notes)
+    assert report.applied == 2
+    await load(job, *rows)  # The recorded answer spares the question.
     assert (await boss.level("MUG")).on_hand == 5
+
+
+@pytest.mark.parametrize("location", ["main", "attic"])
+async def test_cancellation_is_recorded_without_the_right_to_count(clients, load, location):
+    boss, job = clients
+    await load(job, f"17,MUG,3,cancelled,{location}")
+    with pytest.raises(ImportRejected) as raised:
+        await load(boss, f"17,MUG,3,completed,{location}")
+    assert [question.kind for question in raised.value.report.questions] == ["changed_order"]
+    assert (await boss.level("MUG", location)).on_hand == 10
+
+
+async def test_right_to_sell_permits_no_adjustment_that_moves_stock(clients):
+    boss, job = clients
+    await boss.put_item("CUP")
+    for lines in [Line("MUG", -1)], [Line("MUG", -1), Line("CUP", 1)]:
+        with pytest.raises(PermissionDenied, match="'count' right"):
+            await job.adjust(lines)
+    with pytest.raises(PermissionDenied, match="'count' right"):
+        await job.adjust([Line("MUG", 1), Line("MUG", -1, "attic")])

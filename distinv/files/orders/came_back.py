@@ -43,7 +43,6 @@ _YES = "yes"
 _NO = "no"
 _BOOKED = "booked"
 """The values of the option `came_back`."""
-_UNRECORDED = Message("whose answer cannot be recorded without the right 'count'")
 _FEW_ITEMS = 20
 """For more items, one pass through the ledger is faster than a search for each."""
 
@@ -175,14 +174,6 @@ class CameBack:
             plan.back[index] = back
         if unanswered and plan.question is None:
             plan.question = _parcel_question(order, sorted(set(unanswered)))
-
-    def skip_forbidden_records(self, order: FileOrder, plan: OrderPlan) -> None:
-        """Omit the entries of 0 units that the credential may not write. Later files ask again."""
-        claims = self._backend.claims
-        if claims is None or claims.may("count") or all(back.adds_stock for back in plan.back):
-            return
-        plan.back = [back for back in plan.back if back.adds_stock]
-        plan.ignored |= dict.fromkeys(order.lines, _UNRECORDED)
 
     def _is_cancelled_parcel(self, order: FileOrder, back: TakeBack, booked: OrderBalance) -> bool:
         if back.cause != "cancelled":
