@@ -74,7 +74,7 @@ class ListedStock:
         self._table = table
         self._kind = kind
         self._is_woocommerce = is_woocommerce_list(table.layout)
-        self._subtracted = SubtractedOrders()
+        self._subtracted = SubtractedOrders(table.options)
         self._owed: dict[LevelKey, int] = {}
         """The shortfalls that are kept."""
         self.notes: dict[str, None] = {}
@@ -109,6 +109,7 @@ class ListedStock:
     async def before_preview(self, preview: Preview, units: UnitConverter, rows: Rows) -> None:
         """Find the shortfalls that are kept. Raises InvalidRequest for an outdated export."""
         if self._is_woocommerce:
+            await self._backend.run_blocking(partial(self._subtracted.ask_about_shop, rows()))
             await check_nothing_left_since(self._backend, rows(), preview.included)
         if self._shortfalls == "keep":
             booked = await booked_shortfalls(self._backend, preview, rows)

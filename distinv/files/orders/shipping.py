@@ -361,7 +361,7 @@ class Shipping:
             source=self.source,
             import_id=self._import_id,
             seen_us=self.seen_us,
-            is_subtracted_in_shop=not self._is_system and any(map(self._is_subtracted, rows)),
+            is_subtracted_in_shop=not self._system_name and any(map(self._is_subtracted, rows)),
             ordered_us=self.ordered_us(order),
             listed_us=self._table.spans.now_us,
             file=self._table.digest[:8],

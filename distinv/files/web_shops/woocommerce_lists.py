@@ -23,13 +23,16 @@ from distinv.files.booking.booked_rows import rows_in
 from distinv.files.checking.preview import key_of
 from distinv.files.orders.backorders import WaitingOrder, waiting_orders
 from distinv.files.orders.order import LEFT
+from distinv.files.questions import answer, asking
 from distinv.files.reading.import_rows import ImportRow
+from distinv.files.reading.options import ReadingOptions
 from distinv.files.suggesting.systems import systems
 from distinv.files.timing.spans import OPEN
 from distinv.files.words import heading_of
 from distinv.inventory.protocol.commands import Metadata, SetMemo
 from distinv.inventory.protocol.level_key import LevelKey
 from distinv.layout import Layout
+from distinv.model import Question
 
 LIST_REFERENCE = "woocommerce-stock"
 """The reference of such a list's figures, by which a later import of orders finds them."""
@@ -50,16 +53,41 @@ def is_woocommerce_list(layout: Layout) -> bool:
 class SubtractedOrders:
     """The waiting orders that WooCommerce has taken off its figures."""
 
-    def __init__(self) -> None:
+    def __init__(self, options: ReadingOptions) -> None:
+        is_named = options.source is not None or options.reference_prefix is not None
+        self._shop = _shop_of(options.order_prefix) if is_named else None
+        """The source whose list this is, or None if the user has not said."""
         self._orders: defaultdict[LevelKey, list[WaitingOrder]] = defaultdict(list)
 
     async def load(self, backend: Backend) -> None:
         if backend.is_partitioned:
             return  # No order waits there.
         for order in await waiting_orders(backend):
-            if order.memo.is_subtracted_in_shop:
+            if order.memo.is_subtracted_in_shop and self._shop in (
+                None,
+                _shop_of(order.memo.source),
+            ):
                 for level in order.units:
                     self._orders[level].append(order)
+
+    def ask_about_shop(self, rows: Iterable[ImportRow]) -> None:
+        """Raise AnswerNeeded if some of the orders may be those of another shop."""
+        if self._shop is not None or not self._orders:
+            return
+        shops = {_shop_of(order.memo.source) for row in rows for order in self._missing_from(row)}
+        named = sorted(shops - {""})
+        if not named:
+            return
+        text = Message(
+            "WooCommerce's figures lack the waiting orders of its own shop, so the stock depends "
+            "on which shop this list is from"
+        )
+        answers = [
+            answer(Message("add the waiting orders of {source!r}", source=shop), source=shop)
+            for shop in named
+        ]
+        answers.append(answer(Message("add only waiting orders that have no source"), source=""))
+        raise asking(Question("source", "", text, tuple(answers)))
 
     def units_missing_from(self, row: ImportRow) -> int:
         """Return the waiting units that had been ordered by the time of a figure."""
@@ -86,6 +114,11 @@ class SubtractedOrders:
             for order in self._missing_from(row):
                 times_us[order.reference] = max(times_us.get(order.reference, 0), listed_us)
         return times_us
+
+
+def _shop_of(order_prefix: str) -> str:
+    """Return the name of the source whose order references begin like this."""
+    return order_prefix.removesuffix("/")
 
 
 async def record_as_listed(backend: Backend, times_us: Mapping[str, int]) -> None:

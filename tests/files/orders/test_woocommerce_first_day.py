@@ -4,7 +4,7 @@ import pytest
 from support.dated_shop import DatedShop, hour
 from support.files.text_imports import TextImporter
 
-from distinv import AnswerNeeded, InvalidRequest, Unavailable
+from distinv import AnswerNeeded, InvalidRequest, Layout, Unavailable
 from distinv.files.orders.sending import OrderSender
 
 PRODUCTS = "ID,Type,SKU,Name,In stock?,Stock"
@@ -222,3 +222,32 @@ def test_file_with_only_unpaid_orders_asks_too(shop, load):
     rows = "Order Number,Order Status,SKU,Quantity", "1,on-hold,CUP,2", "2,pending,CUP,1"
     with pytest.raises(AnswerNeeded, match=r"\('1'\) were placed before"):
         load("orders", *rows)
+
+
+@pytest.mark.parametrize(
+    ("own", "other"),
+    [
+        ({}, {"source": "other"}),
+        ({"source": "woo"}, {"source": "other"}),
+        ({"reference_prefix": "woo-"}, {}),
+    ],
+)
+def test_list_gets_only_the_waiting_orders_of_its_own_shop(shop, load, own, other):
+    book_orders(load, order(1, "processing", 2), **own)
+    book_orders(load, order(5, "processing", 3), **other)
+    with pytest.raises(AnswerNeeded) as asked:
+        load(*products(7), **EXPORTED)
+    (question,) = asked.value.questions
+    chosen = {"source": next(iter(own.values()), "")}
+    assert chosen in [answer.options for answer in question.answers]
+    report = load(*products(7), **chosen, **EXPORTED)
+    assert cups(shop) == (9, 5)
+    load(*products(6), layout=Layout.from_toml(report.layout.to_toml()), occurred_at="now")
+    assert cups(shop) == (8, 5)
+
+
+def test_list_does_not_ask_about_a_shop_whose_orders_have_other_items(shop, load):
+    shop.put_item("BOWL")
+    book_orders(load, order(5, "processing", 3).replace("CUP", "BOWL"), source="other")
+    load(*products(7), **EXPORTED)
+    assert cups(shop) == (7, 0)
