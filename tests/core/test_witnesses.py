@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from support.core.core_harness import MS, CoreCluster, Server, log_of
 
-from distinv.core.events import Received, Withdraw
+from distinv.core.events import PeerRefused, Received, Withdraw
 from distinv.entry import Ballot, NodeId
 from distinv.wire.messages import Heartbeat, LeaderGone, Prepare
 
@@ -151,6 +151,13 @@ def test_other_reports_leave_the_timeout_as_it_is(flaw: str) -> None:
         report = LeaderGone(Ballot(0, A))
     cluster[B].turn(Received(D if flaw == "no voter" else C, report))
     assert suspects_after_ms(cluster) == 300
+
+
+def test_report_does_not_postpone_a_closed_port_that_the_witness_found() -> None:
+    cluster, report = silent_leader()
+    vouch(cluster[B])
+    cluster[B].turn(PeerRefused(A), Received(C, report))
+    assert suspects_after_ms(cluster) == 0
 
 
 def test_heartbeat_cancels_a_report() -> None:
