@@ -139,6 +139,11 @@ async def _items(requests: PartitionRequests, query: q.ItemListQuery, parts: Par
     return q.Items(NO_SEQ, page.rows, page.next)
 
 
+async def _named_items(requests: PartitionRequests, query: q.ItemsQuery, parts: Parts) -> q.Items:
+    page = _merge_pages(await _query_each(requests, parts), len(query.skus), "items", "sku")
+    return q.Items(NO_SEQ, page.rows, page.next)
+
+
 async def _by_barcode(requests: PartitionRequests, query: q.BarcodeQuery, parts: Parts) -> q.Items:
     page = _merge_pages(await _query_each(requests, parts), LIMITS.page_rows, "items", "sku")
     return q.Items(NO_SEQ, page.rows)
@@ -315,6 +320,7 @@ async def _digest(requests: PartitionRequests, query: q.DigestQuery, parts: Part
 
 _MERGE: dict[type[q.Query], Callable[[PartitionRequests, Any, Parts], Awaitable[Any]]] = {
     q.ItemListQuery: _items,
+    q.ItemsQuery: _named_items,
     q.BarcodeQuery: _by_barcode,
     q.LevelListQuery: _level_list,
     q.ShortfallsQuery: _level_list,

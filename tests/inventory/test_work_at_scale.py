@@ -172,7 +172,7 @@ def query_cases(shop: PreparedStore) -> dict[str, BaseQuery]:
         "barcode": q.BarcodeQuery("code-MUG"),
         "unknown names": q.UnknownNamesQuery(("MUG", "JUG"), ("main", "attic")),
         "items": q.ItemListQuery("", "MUG", PAGE),
-        "items among": q.ItemListQuery("", None, PAGE, ("MUG", "NONE")),
+        "named items": q.ItemsQuery(("MUG", "NONE")),
         "items by prefix": q.ItemListQuery("MUG-L", None, PAGE),
         "locations": q.LocationsQuery(),
         "levels": replace(levels, after=("MUG", "main")),

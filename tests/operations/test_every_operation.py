@@ -476,6 +476,7 @@ def query_examples():
         queries.LatestCountsQuery((("A", "main"),)),
         queries.ReversalsQuery("order"),
         queries.LastReversalsQuery((1,)),
+        queries.ItemsQuery(("MUG",)),
     ]
 
 

@@ -231,6 +231,7 @@ def sample_queries() -> Sequence[PreparedQuery[Any]]:
         query_builders.latest_counts([("apple", "main")]),
         query_builders.reversals("order-7"),
         query_builders.last_reversals([3], 1.0),
+        query_builders.named_item_rows(["apple", "nothing"]),
         query_builders.list_uncounted(1, since=datetime(2026, 1, 1, tzinfo=UTC)),
         thresholds_after(None),
         PreparedQuery(
