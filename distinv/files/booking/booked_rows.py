@@ -20,7 +20,7 @@ from distinv.files.booking.marks import ImportMark, read_mark, undo_reference
 from distinv.files.booking.senders import Senders
 from distinv.inventory.protocol.kits import Kits
 from distinv.inventory.protocol.level_key import LevelKey
-from distinv.model import LedgerEntry
+from distinv.model import LedgerEntry, Page
 
 MOVEMENTS = ("receive", "adjust", "ship", "fulfill")
 """The kinds of entry that book a row. A sale across partitions is fulfilled."""
@@ -57,9 +57,15 @@ async def sales_at(
 
 async def undone_among(backend: Backend, import_ids: Collection[str]) -> set[str]:
     """Return the imports that may have been undone, at least in part."""
-    queries = [ledger_as_booked(reference=undo_reference(each), limit=1) for each in import_ids]
-    pages = await backend.query_each(queries)
-    return {each for each, page in zip(import_ids, pages, strict=True) if page or page.next}
+    first_pages = await backend.run_each(_first_page_of_undo, import_ids)
+    return {each for each, page in zip(import_ids, first_pages, strict=True) if page or page.next}
+
+
+async def _first_page_of_undo(backend: Backend, import_id: str) -> Page[LedgerEntry]:
+    reference = undo_reference(import_id)
+    return await backend.query_page(
+        lambda cursor: ledger_as_booked(reference=reference, after=cursor, limit=1), None
+    )
 
 
 async def rows_in(backend: Backend, entries: Sequence[LedgerEntry]) -> list[BookedRow]:

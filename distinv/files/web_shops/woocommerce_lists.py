@@ -164,7 +164,9 @@ async def check_nothing_left_since(
     listed_us = await backend.run_blocking(partial(_times_of, rows))
     if not listed_us:
         return
-    entries = await latest_entries(backend, min(listed_us.values()))
+    entries = []
+    for cluster in dict.fromkeys([backend.cluster_of(sku) for sku, _ in listed_us]):
+        entries += await latest_entries(cluster, min(listed_us.values()))
     changes: Counter[LevelKey] = Counter()
     for row in await rows_in(backend, entries):
         if row.mark.document.stage == LEFT and row.moved_us > listed_us.get(row.level, OPEN):
