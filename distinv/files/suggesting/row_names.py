@@ -35,9 +35,9 @@ class RowNames:
         """Return a row's name, or None for a row without goods, such as that of an image."""
         if not self._title:
             return None
-        title = next(iter(_texts(cells, self._title)), "")
-        product = next(iter(_texts(cells, self._product)), "")
-        variants = _texts(cells, self._variants)
+        title = _first_text(cells, self._title)
+        product = _first_text(cells, self._product) if self._product else ""
+        variants = _texts(cells, self._variants) if self._variants else []
         if title and product:
             self._titles[product] = title
         elif variants and not title:
@@ -50,6 +50,11 @@ class RowNames:
             variant = " / ".join(variants)
             return RowName(f"{title} - {variant}", product, variant)
         return RowName(title, product)
+
+
+def _first_text(cells: Sequence[Any], positions: Sequence[int]) -> str:
+    texts = _texts(cells, positions)
+    return texts[0] if texts else ""
 
 
 def _texts(cells: Sequence[Any], positions: Sequence[int]) -> list[str]:

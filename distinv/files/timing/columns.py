@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from array import array
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator
 from itertools import islice
 from typing import TypeAlias
 
@@ -14,6 +14,7 @@ from distinv.files.parsing.cells import CellRow
 from distinv.files.reading.columns import positions_of
 from distinv.files.reading.table import Table
 from distinv.files.timing.spellings import is_clock, is_time, tidied
+from distinv.files.words import words_for
 
 TITLE = "(title)"
 """The label of a date above the headings, which counts as a column with one value."""
@@ -52,32 +53,45 @@ class TimeColumn:
     def cells(self) -> Iterator[tuple[int, str]]:
         """Iterate over the number and the written time of every line."""
         if self.table.kind != "orders":
-            return self._read_cells()
+            return ((row.line, self.cell_in(row)) for row in _raw_rows(self.table))
         # The dates of orders are needed several times, and each pass parses the whole file.
         if self.key not in self.table.time_cells:
-            self.table.time_cells[self.key] = _compact(self._read_cells())
+            _keep_cells(self.table, [self, *_shipping_columns(self.table)])
         lines, cells = self.table.time_cells[self.key]
         return zip(lines, cells, strict=True)
 
-    def _read_cells(self) -> Iterator[tuple[int, str]]:
-        for row in _raw_rows(self.table):
-            cell = self.title_time or _cell_at(row, self.day_place)
-            if self.clock_place is not None:
-                cell = f"{cell} {_cell_at(row, self.clock_place)}"
-            yield row.line, cell
+    def cell_in(self, row: CellRow) -> str:
+        cell = self.title_time or _cell_at(row, self.day_place)
+        if self.clock_place is None:
+            return cell
+        return f"{cell} {_cell_at(row, self.clock_place)}"
 
 
-def _compact(cells: Iterable[tuple[int, str]]) -> tuple[Sequence[int], Sequence[str]]:
-    """Return the line numbers and the texts of cells. Equal neighbors share one string."""
+def names_departure(heading: str) -> bool:
+    return words_for("time_of_departure").matches(heading.partition("(")[0])
+
+
+def _shipping_columns(table: Table) -> list[TimeColumn]:
+    """Return the columns of shipping dates that the layout names, even empty ones."""
+    labels = list(filter(names_departure, table.layout.columns))
+    if not labels:
+        return []
+    return [column for column in time_columns(table, labels) if column.label in labels]
+
+
+def _keep_cells(table: Table, columns: Iterable[TimeColumn]) -> None:
+    """Read the columns that the table has not kept yet, in one pass over the file."""
+    missing = {column.key: column for column in columns if column.key not in table.time_cells}
+    kept: list[tuple[TimeColumn, list[str]]] = [(column, []) for column in missing.values()]
     lines = array("q")
-    texts = []
-    text = ""
-    for line, cell in cells:
-        if cell != text:
-            text = cell
-        lines.append(line)
-        texts.append(text)
-    return lines, texts
+    for row in _raw_rows(table):
+        lines.append(row.line)
+        for column, texts in kept:
+            cell = column.cell_in(row)
+            # Equal neighbors share one string.
+            texts.append(texts[-1] if texts and texts[-1] == cell else cell)
+    for column, texts in kept:
+        table.time_cells[column.key] = lines, texts
 
 
 def time_columns(table: Table, chosen: Collection[str] = ()) -> list[TimeColumn]:

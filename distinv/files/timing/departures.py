@@ -13,9 +13,9 @@ from distinv.files.questions import answer
 from distinv.files.reading.cell_formats import is_blank
 from distinv.files.reading.table import Table
 from distinv.files.timing.choices import Choice, answers_for
-from distinv.files.timing.columns import TimeColumn, time_columns
+from distinv.files.timing.columns import TimeColumn, names_departure, time_columns
 from distinv.files.timing.dating import Reading, choices_for, readings_of
-from distinv.files.timing.headings import DateMeaning, is_departure, names_departure
+from distinv.files.timing.headings import DateMeaning, is_departure
 from distinv.files.timing.spans import Span
 from distinv.files.timing.spellings import is_time, tidied
 from distinv.files.words import words_for

@@ -7,7 +7,7 @@ from enum import Enum
 from distinv.files.reading.columns import positions_of
 from distinv.files.reading.table import Table
 from distinv.files.timing.choices import Choice
-from distinv.files.timing.columns import TimeColumn, time_columns, title_column
+from distinv.files.timing.columns import TimeColumn, names_departure, time_columns, title_column
 from distinv.files.words import words_for
 from distinv.layout import IGNORE
 
@@ -55,10 +55,6 @@ def _names_this_count(column: TimeColumn) -> bool:
 def is_departure(column: TimeColumn) -> bool:
     """Return whether a column says when orders were shipped. Its empty cells mean "not yet"."""
     return column.table.kind == "orders" and names_departure(column.heading)
-
-
-def names_departure(heading: str) -> bool:
-    return words_for("time_of_departure").matches(heading.partition("(")[0])
 
 
 def open_columns(table: Table) -> list[TimeColumn]:
