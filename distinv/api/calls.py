@@ -93,7 +93,11 @@ def together(operations: Sequence[Operation], idempotency_key: str | None) -> Ca
     Unlike `execute`, this avoids building a receipt with hundreds of levels. Raises TooManyLines.
     """
     commands.check_line_count(operations)
-    return Call(tuple(operations), idempotency_key, lambda accepted, key: accepted)
+    return Call(tuple(operations), idempotency_key, _raw_outcome)
+
+
+def _raw_outcome(accepted: Accepted, key: str | None) -> Accepted:
+    return accepted
 
 
 # --- Methods ----------------------------------------------------------------------------------

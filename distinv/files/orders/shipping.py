@@ -352,7 +352,7 @@ class Shipping:
         return replace(memo, seen_us=max(memo.seen_us, booked_us))
 
     def _is_subtracted(self, row: ImportRow) -> bool:
-        return is_subtracted_in_shop(self._statuses.judge(row).statuses)
+        return is_subtracted_in_shop(self._statuses.judge(row))
 
     def memo_of(self, order: FileOrder, reserved: WaitingOrder | None) -> WaitingMemo:
         """Return the memo of an order that this file shows as waiting."""

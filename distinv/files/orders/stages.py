@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
 from enum import Enum, auto
+from functools import lru_cache
 
 from distinv._util.messages import Message
 from distinv.files.orders.verdicts import Status, Verdict, status_question
@@ -73,9 +73,11 @@ def is_partly_shipped(verdict: Verdict) -> bool:
     )
 
 
-def is_subtracted_in_shop(statuses: Collection[Status]) -> bool:
-    """Return whether WooCommerce has taken an order with these statuses off its own stock."""
-    return not words_for("status_subtracted").keys.isdisjoint([each.key for each in statuses])
+@lru_cache(256)
+def is_subtracted_in_shop(verdict: Verdict) -> bool:
+    """Return whether WooCommerce has taken an order with a line's statuses off its own stock."""
+    keys = [status.key for status in verdict.statuses]
+    return not words_for("status_subtracted").keys.isdisjoint(keys)
 
 
 def paid_question(verdict: Verdict) -> Question:
