@@ -25,10 +25,18 @@ from distinv.api.memos import set_memo
 from distinv.config import SharedLimits
 from distinv.entry import Ballot, Entry, EntryKind, make_entry
 from distinv.inventory.apply.machine import Applied, StateMachine
-from distinv.inventory.protocol.commands import Archive
+from distinv.inventory.protocol.commands import AmendIfUnchanged, Archive, LineRow
 from distinv.inventory.protocol.history import fingerprint
+from distinv.inventory.protocol.operations.reservations import hash_of_lines
 from distinv.inventory.protocol.outcomes import Accepted, decode_outcome
-from distinv.wire.batch import ClusterSettings, OpenCommand, SessionCommand, encode_batch
+from distinv.wire.batch import (
+    ClusterSettings,
+    CredentialCommand,
+    OlderClientCommand,
+    OpenCommand,
+    SessionCommand,
+    encode_batch,
+)
 from distinv.wire.shared_limits import encode_limits
 from distinv.wire.versions import Since
 
@@ -70,6 +78,19 @@ class LogWriter:
         self.entries.append(entry)
         return self.machine.apply(entry)[0]
 
+    def run(
+        self,
+        call: Call[Any],
+        after_us: int = 100_000_000,
+        *,
+        name: str = "till",
+        kind: type[SessionCommand] = SessionCommand,
+    ) -> int:
+        """Append a command in a session of its own, and return the last seq."""
+        session = self.append(OpenCommand(len(self.entries), name), after_us=after_us).session
+        self.append(kind(session, 1, 0, call.encode()))
+        return self.machine.seq
+
 
 def random_log(seed: int, protocol: int, *, first: int | None = None) -> list[Entry]:
     """Return a log of the operations that a protocol has, with their rejections.
@@ -104,13 +125,7 @@ def scripted_log(protocol: int) -> list[Entry]:
     log = LogWriter()
     limits = encode_limits(SharedLimits(reservations_max=4), protocol)
     log.append(ClusterSettings(protocol, limits), OpenCommand(0, "upgrade"))
-
-    def run(call: Call[Any], after_us: int = 100_000_000) -> int:
-        """Append a command in a session of its own, and return the last seq."""
-        session = log.append(OpenCommand(len(log.entries), "till"), after_us=after_us).session
-        log.append(SessionCommand(session, 1, 0, call.encode()))
-        return log.machine.seq
-
+    run = log.run
     run(OPENING)
 
     # Memos, three of which are rejected.
@@ -149,6 +164,51 @@ def scripted_log(protocol: int) -> list[Entry]:
     return log.entries
 
 
+def second_scripted_log(protocol: int) -> list[Entry]:
+    """Return a log of the rare cases that need protocol 10 or later."""
+    log = LogWriter()
+    log.append(ClusterSettings(protocol), OpenCommand(0, "upgrade"))
+    run = log.run
+    run(OPENING)
+
+    # Kits. The last three commands are rejected.
+    run(calls.put_item("PAIR", components={"C": 2}))
+    run(calls.put_item("SET", components={"A": 2, "B": 1}))
+    run(calls.ship({"SET": 1}))
+    run(calls.ship({"SET": 1}), kind=OlderClientCommand)
+    run(calls.put_item("SET", components={"A": 2, "C": 1}))
+    run(calls.put_item("C", components={"A": 1}))
+
+    # Another program releases the order of a checkout.
+    run(calls.backorder({"C": 1}, reference="checkout:web:1"))
+    run(calls.release(1))
+
+    # An amendment of lines that have changed since they were read.
+    run(calls.reserve({"A": 2}, ttl=6_000))
+    run(calls.amend(2, {"A": 1}))
+    as_read = hash_of_lines([("A", "main", 2)])
+    run(together([AmendIfUnchanged(2, (LineRow("A", 3),), as_read)], None))
+
+    # One key from two credentials.
+    sale = calls.ship({"B": 1}, idempotency_key="receipt-1")
+    run(sale, name="till-1", kind=CredentialCommand)
+    run(sale, name="till-2", kind=CredentialCommand)
+
+    # A line of a stocktake is lowered, and then removed with its last unit.
+    run(calls.open_count())
+    run(calls.record_count(1, {"A": 2, "B": 4}))
+    run(calls.remove_from_count(1, ["A", "B"], quantity=1))
+    run(calls.remove_from_count(1, ["A"], quantity=1))
+    run(calls.apply_count(1))
+    log.machine.close()
+    return log.entries
+
+
+def logs_to_pin(protocol: int) -> list[list[Entry]]:
+    random_logs = [random_log(seed, protocol) for seed in range(RANDOM_LOGS)]
+    return [scripted_log(protocol), second_scripted_log(protocol), *random_logs]
+
+
 if __name__ == "__main__":
     new = int(sys.argv[1])
-    save(new, [scripted_log(new), *[random_log(seed, new) for seed in range(RANDOM_LOGS)]])
+    save(new, logs_to_pin(new))

@@ -12,12 +12,13 @@ from pathlib import Path
 import msgspec
 import pytest
 from any_release_machine import digest_of
-from pinned_logs import load, random_log
+from pinned_logs import load, logs_to_pin, random_log
 from released import COMMITS, RELEASES, extract
 
 from distinv.errors import StoreDamaged
 from distinv.inventory.apply import holds
-from distinv.wire.versions import Since
+from distinv.inventory.protocol.operations.reservations import hash_of_lines
+from distinv.wire.versions import NEWEST_PROTOCOL, Since
 
 HERE = Path(__file__).parent
 PINNED = sorted(int(path.stem) for path in (HERE / "protocols").glob("*.json"))
@@ -62,6 +63,19 @@ BROKEN_RULES = {
 
 Each has its protocol, a name in `distinv.inventory`, and a value for that name that breaks it.
 """
+UNRELEASED_BROKEN_RULES = {
+    "a kit moves its parts": (10, "apply.execution.with_parts", lambda _, operation, __: operation),
+    "a kit keeps its parts": (10, "apply.operations.next_part_set", lambda *_: None),
+    "a part is no kit": (10, "apply.operations.check_no_part", lambda *_: None),
+    "a checkout owns its order": (10, "apply.holds._check_may_change", lambda *_: None),
+    "an amendment needs the lines as read": (
+        10,
+        "apply.holds.hash_of_lines",
+        lambda _: hash_of_lines([("A", "main", 2)]),
+    ),
+    "a key belongs to its credential": (10, "apply.execution.has_shared_key", lambda _: True),
+}
+"""The same for the unreleased protocol."""
 
 
 def replays_as_pinned(protocol: int) -> bool:
@@ -108,6 +122,19 @@ def test_pinned_logs_fail_with_a_broken_rule_of_an_operation(rule: str, monkeypa
     protocol, name, broken = BROKEN_RULES[rule]
     monkeypatch.setattr(f"distinv.inventory.{name}", broken)
     assert not replays_as_pinned(protocol)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("rule", [*UNRELEASED_RULES, *UNRELEASED_BROKEN_RULES])
+def test_logs_to_pin_reach_the_unreleased_rules(rule: str, monkeypatch) -> None:
+    logs = logs_to_pin(NEWEST_PROTOCOL)
+    digests = [digest_of(entries) for entries in logs]
+    if rule in UNRELEASED_RULES:
+        monkeypatch.setattr(Since, rule, NEWEST_PROTOCOL + 1)
+    else:
+        _, name, broken = UNRELEASED_BROKEN_RULES[rule]
+        monkeypatch.setattr(f"distinv.inventory.{name}", broken)
+    assert [digest_of(entries) for entries in logs] != digests
 
 
 def test_logs_of_each_protocol_are_tried_without_one_of_its_rules() -> None:
