@@ -35,7 +35,6 @@ _INFLATED_BYTES_MAX = 1 << 30
 _CONVERT_ROWS = 512
 _CONVERT_BYTES = 256 << 10
 """Limits on how much of the tail one write converts to blocks (about 4 ms of work)."""
-_CACHED_BYTES = 8 << 20
 _ROW_OBJECT_BYTES = 220
 """Memory that a decoded row takes apart from its effects."""
 _READ_COST = 20
@@ -52,13 +51,14 @@ class LedgerReader:
     rows are appended, but must be replaced when rows are deleted.
     """
 
-    def __init__(self, database: Database) -> None:
+    def __init__(self, database: Database, cached_bytes: int = 0) -> None:
+        """A reader that serves queries should get `cached_bytes` for the blocks it has read."""
         self._database = database
         self._has_blocks = database.state.indexed_after is not None
         self._block: list[Row] = []
         """The block that `record` read last."""
         self._inflated: SizedCache[tuple[int, bytes], tuple[list[Row], int]] = SizedCache(
-            _CACHED_BYTES
+            cached_bytes
         )
         """The rows of recently used blocks, and the size of their effects."""
         self.blocks_read = 0

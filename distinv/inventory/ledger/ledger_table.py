@@ -58,6 +58,7 @@ _SAMPLES_TRIED = 16
 _SAMPLE_COST = 40
 _INDEX_BYTES_PER_COST = 500
 _WALKS_CACHED_BYTES = 4 << 20
+_BLOCKS_CACHED_BYTES = 8 << 20
 
 
 def _position_of(line: Line) -> HistoryPosition:
@@ -99,7 +100,7 @@ class LedgerTable:
         self.last_reversal = 0
         """Seq of the last reversal that was added since the store was loaded."""
         self.horizon = state.horizon
-        self.reader = LedgerReader(database)
+        self.reader = LedgerReader(database, _BLOCKS_CACHED_BYTES)
         """Reader of the rows that have been written."""
         self.lines = LineReader(self.reader)
         self.walks: SizedCache[tuple[str, ...], Walk] = SizedCache(_WALKS_CACHED_BYTES)
@@ -354,7 +355,8 @@ class LedgerTable:
     def remove(self, end: HistoryPosition, references: list[tuple[str, int]]) -> None:
         """Delete the written rows up to `end`. `references` are their (reference, seq) pairs."""
         self._writer.remove_until(end[0])
-        self.reader = LedgerReader(self._database)  # Its cached block may contain deleted rows.
+        # The cached blocks may contain deleted rows.
+        self.reader = LedgerReader(self._database, _BLOCKS_CACHED_BYTES)
         self.lines.on_rows_removed(end[0], self.reader)
         self._database.expiries.delete((), end)
         for row in references:
