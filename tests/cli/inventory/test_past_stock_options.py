@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
+import csv
 from datetime import date, datetime, timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
 from support.cli.command_line import stocked
-from support.files.exports import without_time
 
 from distinv.cli.main import make_parser
 from distinv.cli.times import seq_or_closing_time, seq_or_time
@@ -37,7 +37,10 @@ def test_stock_and_ledger_are_read_at_a_seq_or_time(shop: CommandLine, tmp_path:
         ledger = shop("ledger", "--sku", "past-1", "--until", at, "--json").json["ledger"]
         assert [entry["delta"] for entry in ledger] == deltas
         assert shop("export", str(file), "--at", at).status == 0
-        assert f'"past-1","main",{stock[0]}\n' in without_time(file)
+        # If another test has made a location unsellable, the export has a further column.
+        rows = csv.DictReader(file.read_text("utf-8").splitlines())
+        exported = [(row["location"], row["on_hand"]) for row in rows if row["sku"] == "past-1"]
+        assert exported == [("main", str(stock[0]))]
     before = shop("levels", "past-1", "past-2", "--at", "2001-01-01", "--json").json["levels"]
     assert [level["on_hand"] for level in before] == [0, 0]
 
