@@ -95,7 +95,7 @@ def ship(number: str) -> Order:
     order = lock_order(number)
     if order.state == State.PAID:
         lines = stocked(order.basket)
-        stock().reserve(number, lines)  # This fails if the goods were released by hand and sold.
+        stock().reserve(number, lines)  # This fails if the goods were sold after a restore.
         now = timezone.now()
         order.state = State.SHIPPED
         order.shipped_at = now

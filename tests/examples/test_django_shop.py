@@ -22,7 +22,7 @@ from django.core.management import CommandError, call_command
 from django.db import OperationalError, connection, connections, transaction
 from django.test import Client
 
-from distinv import IdempotencyKeyReused, InventoryStore, OutcomeUnknown
+from distinv import IdempotencyKeyReused, InventoryStore, OutcomeUnknown, calls
 from distinv.api.backend import backend_of
 from distinv.api.blocking import run_now
 from distinv.sync import Checkout, LiveStock
@@ -329,14 +329,16 @@ def test_reconciler_ignores_other_sales_channels(store, reference):
 @pytest.mark.parametrize("units", [1, 2])
 def test_order_is_not_refunded_once_a_parcel_has_left(store, units):
     pay(basket={"MUG": 2})
-    store.fulfill(next(store.iter_reservations()), {"MUG": units})
+    store.fulfill(next(store.iter_reservations()), {"MUG": units}, happened=True)
     assert [post("cancel"), post("ship")] == [409, 200]
 
 
 @pytest.mark.slow
-def test_order_whose_goods_were_released_by_hand_and_sold_can_only_be_cancelled(store):
+def test_order_whose_goods_were_released_and_sold_can_only_be_cancelled(store):
     pay()
-    store.release(next(store.iter_reservations()))
+    held = next(store.iter_reservations())
+    # Release 1.1 needed no `amend`.
+    store.execute([calls.amend(held.id, held.lines), calls.release(held.id)])
     assert [pay(number=2), post("ship"), post("cancel")] == [200, 409, 200]
 
 
