@@ -42,8 +42,8 @@ async def test_export_route_takes_a_period(shop):
 
 @pytest.mark.slow
 async def test_export_route_states_its_period_and_warnings(shop):
-    await shop.client.put_item("=杯")
-    await shop.client.receive({"=杯": 1})
+    await shop.client.put_item("00417")
+    await shop.client.receive({"00417": 1})
     headers = (await shop.get("/exports/report?since=2001-01-01T00:00%2B01:00")).headers
     period = json.loads(headers["distinv-period"])
     assert (period["since"], period["time_zone"]) == ("2001-01-01T00:00:00+01:00", "UTC+01:00")
