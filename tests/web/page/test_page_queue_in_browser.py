@@ -227,6 +227,24 @@ def test_offer_to_ship_survives_a_live_update(shop):
     expect(phone.page.locator("#booked")).to_contain_text("2 more removed or sold")
 
 
+def test_live_update_does_not_cancel_a_form_whose_response_is_slow(shop):
+    shop.client.record_count(1, {"MUG": 8})
+    phone = shop.phone(f"{COUNT}&show=review")
+    page = phone.page
+    held = []
+
+    def hold_response(route):
+        held.append((route, route.fetch(max_redirects=0)))
+
+    page.route("**/*version=*", hold_response, times=1)
+    phone.press("Book the differences")
+    page.wait_for_event("request", lambda _: bool(held))  # This update finds the stocktake closed.
+    page.wait_for_event("request")  # Either the next live update, or a reload.
+    [(route, response)] = held
+    route.fulfill(response=response)
+    expect(page.locator("#booked")).to_contain_text("Booked")
+
+
 def test_bookings_that_release_0_4_stored_are_sent(shop):
     phone = shop.phone("/")
     fields = "kind=delivery&location=main"
