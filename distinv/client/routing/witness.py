@@ -21,6 +21,8 @@ _VOTERS = 3
 """With this many voters, the leader and one follower are a quorum."""
 _JITTER_US = 200
 """A difference between two round trips that says nothing about distance."""
+_ROUND_PING_TIMES = 10
+"""The time between two rounds of pings, as a multiple of `Timing.client_ping_us`."""
 
 
 class WitnessChoice:
@@ -29,7 +31,8 @@ class WitnessChoice:
         self._timing = context.timing
         self._finder = finder
         self._witness: NodeId | None = None
-        self._read_at = -context.timing.beacon_us
+        self._round_us = _ROUND_PING_TIMES * context.timing.client_ping_us
+        self._read_at = -self._round_us
         """Time of the previous read."""
         self._leader: NodeId | None = None
         """The leader for which the latest round of pings was sent."""
@@ -43,7 +46,7 @@ class WitnessChoice:
         """Return the witness for a read that `leader` is to answer, or None to ask it directly."""
         reads_often = now - self._read_at <= self._timing.client_ping_us
         self._read_at = now
-        if leader == self._leader and now < self._pinged_at + self._timing.beacon_us:
+        if leader == self._leader and now < self._pinged_at + self._round_us:
             return self._witness
         # The direct read also keeps the leader from dropping this client as idle.
         self.drop()
@@ -85,7 +88,8 @@ class WitnessChoice:
         witness, other = self._followers
         if server is not witness or pong.leader != self._leader:
             return
-        if witness.round_trip_us > self._timing.client_near_us:
+        # The limit is generous, because a busy client takes milliseconds to notice a pong.
+        if witness.round_trip_us > self._timing.link_nak_us:
             return
         if other.round_trip_us and witness.round_trip_us > 2 * other.round_trip_us + _JITTER_US:
             return  # The leader is likely to get its quorum sooner from the other follower.

@@ -75,9 +75,12 @@ class Shop(VirtualCluster):
         self.read()
         return self.messages
 
-    def delay(self, one, other, delay_us):
+    def delay_reader(self, servers, delay_us):
+        """Delay the datagrams between the reader and these servers, in both directions."""
+        paths = [{self.reader.address, server.address} for server in servers]
+
         def hold(source, destination, data):
-            if {source, destination} != {one.address, other.address}:
+            if {source, destination} not in paths:
                 return True
             self.after(delay_us, self.deliver, source, destination, data)
             return False
@@ -158,14 +161,31 @@ def test_client_that_seldom_reads_sends_nothing_to_the_followers():
 @pytest.mark.parametrize("delay_us", [500, 5 * MS], ids=["another room", "another site"])
 def test_distant_follower_is_no_witness(delay_us):
     shop = Shop()
-    shop.delay(shop.reader, shop.witness, delay_us)
+    shop.delay_reader([shop.witness], delay_us)
     assert shop.path() == DIRECT
+
+
+@pytest.mark.parametrize(("delay_us", "path"), [(2 * MS, WITNESSED), (8 * MS, DIRECT)])
+def test_witness_is_used_by_a_busy_client_but_not_from_another_site(delay_us, path):
+    shop = Shop()
+    shop.delay_reader(shop.servers, delay_us)
+    assert shop.path() == path
+
+
+def test_witness_is_used_again_a_second_after_a_lost_read():
+    shop = witnessed_shop()
+    shop.intercept = lambda _, destination, __: destination != shop.witness.address
+    assert shop.mugs() == 5
+    shop.intercept = lambda *_: True
+    assert shop.path() == DIRECT
+    shop.run(1_000 * MS)
+    assert shop.path() == WITNESSED
 
 
 @pytest.mark.slow
 def test_witness_that_becomes_distant_is_given_up():
     shop = witnessed_shop()
-    shop.delay(shop.reader, shop.witness, 3 * MS)
+    shop.delay_reader([shop.witness], 3 * MS)
     for _ in range(10):
         shop.run(shop.timing.beacon_us)
         path = shop.path()
