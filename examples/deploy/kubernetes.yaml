@@ -58,7 +58,7 @@ spec:
             defaultMode: 288  # 0440
       containers:
         - name: distinv
-          image: distinv:1.1.0
+          image: distinv:2.0.0
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -143,7 +143,7 @@ spec:
             defaultMode: 288  # 0440
       containers:
         - name: distinv
-          image: distinv:1.1.0
+          image: distinv:2.0.0
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

@@ -29,12 +29,11 @@ RULES = [
     *("EARLIEST_SHELF", "OWNED_ITEMS", "STAGED_REMOVAL"),
     "REASONS_IN_ANY_CASE",
     "REPORTED_MOVES",
-]
-"""The features that change what the pinned logs store, before their protocol and from it on."""
-UNRELEASED_RULES = [
     *("COMMAND_HASHES", "LASTING_KEYS", "COUNT_PARTS"),
     *("ABSORBING_OVERWRITES", "REASON_AFTER_COUNT", "RECOVERY_SIGNALS"),
 ]
+"""The features that change what the pinned logs store, before their protocol and from it on."""
+UNRELEASED_RULES = []
 """The same for the unreleased protocol, which has no pinned log yet."""
 
 
@@ -58,12 +57,6 @@ BROKEN_RULES = {
     "freed units pay off a shortfall": (8, "apply.execution.pay_off", lambda _: None),
     "a transfer can be reported": (9, "protocol.commands.Transfer.happened_since", None),
     "an adjustment can be reported": (9, "protocol.commands.Adjust.happened_since", None),
-}
-"""Rules that come with an operation, and so never consult `Since`.
-
-Each has its protocol, a name in `distinv.inventory`, and a value for that name that breaks it.
-"""
-UNRELEASED_BROKEN_RULES = {
     "a kit moves its parts": (10, "apply.execution.with_parts", lambda _, operation, __: operation),
     "a kit keeps its parts": (10, "apply.operations.next_part_set", lambda *_: None),
     "a part is no kit": (10, "apply.operations.check_no_part", lambda *_: None),
@@ -75,6 +68,11 @@ UNRELEASED_BROKEN_RULES = {
     ),
     "a key belongs to its credential": (10, "apply.execution.has_shared_key", lambda _: True),
 }
+"""Rules that come with an operation, and so never consult `Since`.
+
+Each has its protocol, a name in `distinv.inventory`, and a value for that name that breaks it.
+"""
+UNRELEASED_BROKEN_RULES = {}
 """The same for the unreleased protocol."""
 
 

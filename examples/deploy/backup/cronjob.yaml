@@ -40,7 +40,7 @@ spec:
                 defaultMode: 288  # 0440
           containers:
             - name: backup
-              image: distinv:1.1.0
+              image: distinv:2.0.0
               securityContext:
                 allowPrivilegeEscalation: false
                 readOnlyRootFilesystem: true
