@@ -88,14 +88,17 @@ class WitnessChoice:
         witness, other = self._followers
         if server is not witness or pong.leader != self._leader:
             return
-        # The limit is generous, because a busy client takes milliseconds to notice a pong.
-        if witness.round_trip_us > self._timing.link_nak_us:
-            return
-        if other.round_trip_us and witness.round_trip_us > 2 * other.round_trip_us + _JITTER_US:
+        if witness.round_trip_us > self._longest_round_trip_us(other):
             return  # The leader is likely to get its quorum sooner from the other follower.
         voters = NodeId(pong.leader), witness.node, other.node
         if min(map(self._endpoint.protocol_of, voters)) >= Since.WITNESSES:
             self._witness = witness.node
+
+    def _longest_round_trip_us(self, other: Server) -> int:
+        if not other.round_trip_us:
+            return self._timing.client_near_us
+        # A busy client takes milliseconds to notice a pong, so both followers then seem distant.
+        return min(2 * other.round_trip_us + _JITTER_US, self._timing.link_nak_us)
 
 
 def _measure(server: Server, took_us: int) -> None:

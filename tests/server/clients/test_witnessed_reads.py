@@ -169,7 +169,18 @@ def test_distant_follower_is_no_witness(delay_us):
 def test_witness_is_used_by_a_busy_client_but_not_from_another_site(delay_us, path):
     shop = Shop()
     shop.delay_reader(shop.servers, delay_us)
+    shop.path()  # The first round of pings measures both followers.
+    shop.run(1_000 * MS)
     assert shop.path() == path
+
+
+def test_distant_follower_is_no_witness_while_the_other_is_silent():
+    shop = Shop()
+    shop.delay_reader([shop.witness], 2 * MS)
+    hold = shop.intercept
+    lost = shop.other.address, shop.reader.address
+    shop.intercept = lambda *datagram: datagram[:2] != lost and hold(*datagram)
+    assert shop.path() == DIRECT
 
 
 def test_witness_is_used_again_a_second_after_a_lost_read():
