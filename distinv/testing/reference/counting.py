@@ -110,11 +110,8 @@ def book(state: State, deltas: Quantities) -> None:
         return line
 
     def revise_parts(key: LevelKey, _: Row, parts: LineParts) -> LineParts:
-        if (
-            key in actual
-            and movement.precedes(parts.last)
-            and not movement.precedes(parts.earliest)
-        ):
+        has_moved = bool(actual.get(key))  # The lines of an adjustment can cancel each other.
+        if has_moved and movement.precedes(parts.last) and not movement.precedes(parts.earliest):
             return measured(state, key, parts)
         return parts
 

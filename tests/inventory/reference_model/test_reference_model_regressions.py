@@ -7,6 +7,7 @@ from itertools import islice
 import anyio
 import pytest
 from attrs import evolve
+from support.checked_store import DAY_US, START_US
 from support.inventory.inventory_kit import CheckedStore, Log, outcome
 
 from distinv import TooManyLines
@@ -14,10 +15,10 @@ from distinv.api import calls
 from distinv.config import Limits
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol.outcomes import Accepted
-from distinv.model import Change, Line, LowStock
+from distinv.model import Change, Line, LowStock, datetime_of
 from distinv.testing import MemoryCluster, jumping_clock
 from distinv.testing.cluster import quick
-from distinv.testing.reference.model import all_pages
+from distinv.testing.reference.model import OPENING, ReferenceModel, all_pages
 
 SMALL = Limits(reservations_expired=50, page_bytes=4_000, message_bytes=16_000)
 
@@ -43,6 +44,26 @@ def test_retry_may_reorder_or_merge_its_lines(shop: CheckedStore) -> None:
     again = shop.record_count(count, {"B": 5, "A": 9}, idempotency_key="shelf-1")
     assert [line.sku for line in again] == ["A", "B"]
     assert shop.seq == first.version + 2
+
+
+def test_model_keeps_a_stocktake_line_certain_if_an_adjustment_moves_nothing() -> None:
+    """Measuring the line again would find its history archived, and make it uncertain."""
+    model = ReferenceModel()
+    model.pass_time(START_US)
+    model.execute([*OPENING, ("open_count", {})])
+    part = ("record_count", {"count": 1, "lines": [Line("A", 3)], "add": True})
+    model.execute([part])
+    model.pass_time(START_US + DAY_US)
+    delivery = model.execute([("receive", {"lines": [Line("A", 1)]})]).receipt["seq"]
+    model.execute([("reverse", {"seq": delivery, "reason": "correction"})])
+    model.pass_time(START_US + 3 * DAY_US)
+    model.execute([part])
+    model.state.archived_to = delivery
+    between_parts = datetime_of(START_US + 2 * DAY_US)
+    lines = [Line("A", -1), Line("A", 1)]
+    assert not model.execute([("adjust", {"lines": lines, "occurred_at": between_parts})]).code
+    (line,) = model.query("get_count", count=1)["lines"]
+    assert not line["uncertain"]
 
 
 def test_changing_sellable_raises_stock_signals_immediately(shop: CheckedStore) -> None:
