@@ -1,7 +1,5 @@
 """The stages of the checks. `.ci/run` installs nox and runs them in this order."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

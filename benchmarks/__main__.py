@@ -31,8 +31,6 @@ servers share this machine's cores, so figures are comparable only within a run.
 rather than absolute values.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import sys

@@ -1,7 +1,5 @@
 """The registry of benchmark parts, by command-line name."""
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Iterable, Iterator
 from typing import Any, Protocol

@@ -1,7 +1,5 @@
 """Entry point of the `distinv` command, and of `python -m distinv`."""
 
-from __future__ import annotations
-
 import gc
 import sys
 

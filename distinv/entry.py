@@ -5,8 +5,6 @@ each entry to all earlier entries, so two logs with the same hash at an index ar
 that index (invariant 9).
 """
 
-from __future__ import annotations
-
 import hashlib
 import struct
 from collections.abc import Iterable
@@ -197,7 +195,7 @@ def decode_successor(payload: bytes) -> Successor:
     """
     try:
         return _successor_decoder.decode(payload)
-    except (msgspec.MsgspecError, ValueError, RecursionError):
+    except msgspec.MsgspecError, ValueError, RecursionError:
         return Successor(0, "")
 
 

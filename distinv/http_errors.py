@@ -5,8 +5,6 @@ A command that may have been applied becomes a 504, and must only be sent again 
 idempotency key.
 """
 
-from __future__ import annotations
-
 import re
 from http import HTTPStatus
 from math import ceil

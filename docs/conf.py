@@ -1,7 +1,5 @@
 """Sphinx configuration. Build the manual with `sphinx-build -W -b html docs docs/_build`."""
 
-from __future__ import annotations
-
 from importlib.metadata import version as installed_version
 
 project = "distinv"

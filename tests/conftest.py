@@ -1,7 +1,5 @@
 """Shared test setup: event loops, deterministic Hypothesis runs, options and speedups."""
 
-from __future__ import annotations
-
 import fcntl
 import gc
 import os
@@ -64,7 +62,7 @@ sys.exit(main())
 
 
 @pytest.fixture(autouse=True)
-def own_state_folder(tmp_path_factory: pytest.TempPathFactory) -> Generator[None, None, None]:
+def own_state_folder(tmp_path_factory: pytest.TempPathFactory) -> Generator[None]:
     """Keep each test's servers from the user's state folder, and from those of other tests."""
     folder = tmp_path_factory.getbasetemp() / "state" / uuid4().hex
     with pytest.MonkeyPatch.context() as patch:
@@ -87,7 +85,7 @@ def quick_program() -> tuple[str, str]:
 
 
 @pytest.hookimpl(wrapper=True)
-def pytest_runtest_teardown() -> Generator[None, None, None]:
+def pytest_runtest_teardown() -> Generator[None]:
     yield
     if calls := sorted(set(loopback_guard.blocked)):
         loopback_guard.blocked.clear()

@@ -1,7 +1,5 @@
 """Settings of the public classes and methods: flags, numbers, paths and wrong types."""
 
-from __future__ import annotations
-
 import argparse
 import math
 from collections.abc import Iterator

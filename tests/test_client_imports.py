@@ -1,7 +1,5 @@
 """A client imports no server code, which would slow down every short-lived program."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterable
 

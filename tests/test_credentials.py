@@ -1,7 +1,5 @@
 """Validation, formatting and encoding of a credential's claims."""
 
-from __future__ import annotations
-
 import time
 from datetime import UTC, date, datetime, timedelta
 

@@ -1,7 +1,5 @@
 """The generated methods are current, and editors can read them."""
 
-from __future__ import annotations
-
 import ast
 import inspect
 from pkgutil import resolve_name

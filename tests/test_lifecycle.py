@@ -1,7 +1,5 @@
 """The lifecycle that the clients, `LiveStock`, `Till`, `Cluster` and `MemoryCluster` share."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Tests of tools/lower_bounds.py, which gives CI the oldest supported dependency versions."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

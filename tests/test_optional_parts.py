@@ -1,7 +1,5 @@
 """The three main classes work without the optional parts, as docs/extend/architecture.md says."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Windows support, as far as it can be tested on Linux. See also `tools/check_windows`."""
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import errno

@@ -1,7 +1,5 @@
 """The exports of `distinv` and `distinv.testing`, at run time and for type checkers."""
 
-from __future__ import annotations
-
 import ast
 import py_compile
 import re

@@ -1,7 +1,5 @@
 """Tests that reordered and duplicated segments are delivered once and in order."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests of how `support/sweeps.py` chooses tests, and samples their cases."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """The stages in `noxfile.py`, with a stand-in for nox."""
 
-from __future__ import annotations
-
 import runpy
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Tests of the per-key rate limiter."""
 
-from __future__ import annotations
-
 from distinv._util.throttle import Throttle
 
 

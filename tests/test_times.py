@@ -1,7 +1,5 @@
 """The time parser and its users, around clock changes."""
 
-from __future__ import annotations
-
 import re
 import struct
 import time

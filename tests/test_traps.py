@@ -5,8 +5,6 @@ is written as `file::test`, a transcript as `name.txt`, and an injected bug that
 detect as `bug name` (docs/extend/contributing.md).
 """
 
-from __future__ import annotations
-
 import ast
 from functools import cache
 from pathlib import Path

@@ -9,8 +9,6 @@ and settings appear without a change to a template. This script requires the `te
 It also rewrites the tables of commands and operations in the manual; see `reference.operations`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from pathlib import Path

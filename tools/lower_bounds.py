@@ -6,8 +6,6 @@
 `.ci/run` runs this script before anything is installed, so it uses only the standard library.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 import tomllib

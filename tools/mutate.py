@@ -1,7 +1,5 @@
 """Mutate the consensus core and the stock rules, and print the mutants that no quick test kills."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 from pathlib import Path

@@ -5,8 +5,6 @@
 The script needs the extra `test`, and Chromium on the PATH.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -6,8 +6,6 @@ cluster, and first measures the pause without a backlog. With `--baseline`, anot
 servers are measured too.
 """
 
-from __future__ import annotations
-
 import argparse
 from pathlib import Path
 from tempfile import TemporaryDirectory

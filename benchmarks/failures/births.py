@@ -6,8 +6,6 @@ in turn) much later than the others. A run succeeds if the servers form one clus
 voters and a write reaches all three.
 """
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Sequence
 from itertools import permutations

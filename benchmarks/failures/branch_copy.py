@@ -5,8 +5,6 @@ and then on a fast line, to count the bytes that the copy needs. The office and 
 network namespaces of their own.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import re

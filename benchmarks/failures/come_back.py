@@ -4,8 +4,6 @@ One of three servers is stopped. It is restarted after more bytes have been writ
 servers retain in their logs.
 """
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Sequence
 from time import perf_counter

@@ -5,8 +5,6 @@ this process. Before each fault, the server takes part in a few sales, and then 
 crash loses the sales that its store had not flushed. The exit status is 1 after a wrong answer.
 """
 
-from __future__ import annotations
-
 import argparse
 import logging
 import sys

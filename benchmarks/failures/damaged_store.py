@@ -4,8 +4,6 @@ Run it with `python -m benchmarks.failures.damaged_store`. The exit status is 1 
 answer.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 from collections import Counter

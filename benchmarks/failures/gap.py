@@ -8,8 +8,6 @@ Each server has a network namespace of its own, because Linux limits its "port u
 on every interface but loopback.
 """
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Sequence
 from pathlib import Path

@@ -9,8 +9,6 @@ SYSTEM is a name in `ETCD`, or the election of a distinv cluster. NETWORK is "lo
 "namespaces" to give each server a host of its own, and the workers a fourth one.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import sys

@@ -5,8 +5,6 @@ transfer takes over 1.25 times as long as with the fastest of those checkouts, w
 0.7.0 or later.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import logging

@@ -6,8 +6,6 @@ with only the cluster's name. It installs a snapshot and keeps up with the log u
 three voters. Finally, it is restarted.
 """
 
-from __future__ import annotations
-
 import argparse
 from pathlib import Path
 from random import Random

@@ -4,8 +4,6 @@ Run it with `python -m benchmarks.failures.repairs`. The servers have real files
 process. The exit status is 1 after a wrong answer.
 """
 
-from __future__ import annotations
-
 import argparse
 import logging
 import sys

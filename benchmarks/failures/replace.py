@@ -5,8 +5,6 @@ as soon as all three are ready. The servers have default settings, and orders ar
 rate. Afterwards, `distinv verify` runs alone on one of the stores, for comparison.
 """
 
-from __future__ import annotations
-
 import argparse
 import re
 import shutil

@@ -4,8 +4,6 @@ Each server in turn is stopped with SIGTERM, restarted, and allowed to catch up.
 failed if it raises any distinv error.
 """
 
-from __future__ import annotations
-
 import argparse
 from time import perf_counter
 from typing import Any

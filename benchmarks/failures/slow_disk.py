@@ -3,8 +3,6 @@
 Each round starts a new cluster. With `--baseline`, another checkout's servers are measured too.
 """
 
-from __future__ import annotations
-
 import argparse
 import random
 from pathlib import Path

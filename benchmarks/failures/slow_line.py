@@ -4,8 +4,6 @@ Each job runs in a new process: first on a fast line, to count the bytes that it
 the slow line. The servers and the branch have network namespaces of their own.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import sys

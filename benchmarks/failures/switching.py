@@ -4,8 +4,6 @@ Every server must use the chosen strategies after the switch, and again after th
 restarted with its original command line. A call counts as failed if it raises any distinv error.
 """
 
-from __future__ import annotations
-
 import argparse
 from itertools import cycle, islice
 from time import perf_counter

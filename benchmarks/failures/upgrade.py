@@ -5,8 +5,6 @@ last upgrade, the cluster switches protocols if this code has a newer one, and t
 with SIGKILL and restarted. Throughout, a counter of each release sells through a till and a client.
 """
 
-from __future__ import annotations
-
 import argparse
 import io
 import json

@@ -5,8 +5,6 @@ arguments are the counter's name, the cluster's name and the servers' addresses.
 when it is open, and at the end a JSON object with its number of sales and its package's path.
 """
 
-from __future__ import annotations
-
 import json
 import select
 import sys

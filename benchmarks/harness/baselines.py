@@ -1,7 +1,5 @@
 """Runs a module of these benchmarks with the package of any checkout."""
 
-from __future__ import annotations
-
 import json
 import os
 import sys

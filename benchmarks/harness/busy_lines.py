@@ -1,7 +1,5 @@
 """A counter sells in a branch while transfers use the same line, in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import AsyncExitStack

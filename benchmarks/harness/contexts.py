@@ -1,16 +1,11 @@
 """A helper for entering several async context managers together."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Iterable
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
-from typing import TypeVar
-
-Entered = TypeVar("Entered")
 
 
 @asynccontextmanager
-async def entered(
+async def entered[Entered](
     contexts: Iterable[AbstractAsyncContextManager[Entered]],
 ) -> AsyncIterator[list[Entered]]:
     """Enter the contexts in order, and exit all of them even if one fails."""

@@ -1,7 +1,5 @@
 """Summary statistics and their formatting."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import pairwise
 from statistics import median

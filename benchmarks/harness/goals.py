@@ -1,7 +1,5 @@
 """The speed goals, and whether the results of the `workers` part meet them."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from benchmarks.harness.figures import show_figures

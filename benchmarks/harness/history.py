@@ -1,7 +1,5 @@
 """The orders that a store holds before a measurement, and a cache of such stores."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager

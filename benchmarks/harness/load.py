@@ -1,7 +1,5 @@
 """Closed-loop load, in which each caller sends its next request as soon as it has a response."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Awaitable, Callable, Sequence

@@ -1,7 +1,5 @@
 """Machine details and the resource usage of processes, read from Linux's /proc."""
 
-from __future__ import annotations
-
 import os
 import platform
 import subprocess
@@ -47,7 +45,7 @@ def commit() -> str:
     try:
         changed = git("status", "--porcelain", "--", "distinv", "benchmarks")
         return git("rev-parse", "--short", "HEAD") + (" with changes" if changed else "")
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         return "unknown"
 
 
@@ -115,7 +113,7 @@ def family_cpu_us(pid: int) -> int:
 def _family_member_us(pid: str) -> int:
     try:
         return family_cpu_us(int(pid))
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return 0  # The process has just exited.
 
 

@@ -1,7 +1,5 @@
 """Measures the time and peak memory of `distinv backup`, `verify` and `restore`."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 from tempfile import TemporaryDirectory

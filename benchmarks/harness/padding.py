@@ -5,8 +5,6 @@ spread over the same tiers and runs, and as many ledger blocks of the usual size
 no real orders, so the store serves for measuring new orders but does not pass `verify`.
 """
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Iterator
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Draws the report's plots as SVG files. This is the only module that imports matplotlib."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any, TypeAlias

@@ -3,8 +3,6 @@
 The load average is of no use here, because it includes the suite's own previous minute.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any, NamedTuple
 

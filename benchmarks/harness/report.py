@@ -1,7 +1,5 @@
 """Writes the results as report.json (complete data), report.md (readable) and SVG plots."""
 
-from __future__ import annotations
-
 import importlib.util
 import io
 import json

@@ -3,8 +3,6 @@
 Threads carry the packets between two TUN devices, because not every kernel has `netem`.
 """
 
-from __future__ import annotations
-
 import os
 import struct
 import subprocess

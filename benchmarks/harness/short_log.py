@@ -4,8 +4,6 @@ A few commands then suffice to make a lagging server need a snapshot, and new se
 sooner. This speeds up runs in which timing is not measured.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 from unittest.mock import patch

@@ -4,8 +4,6 @@ The orders are applied by the state machine in this process, with a server's bat
 schedule. The file is therefore the one that a server would have written.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import time

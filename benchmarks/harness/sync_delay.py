@@ -3,8 +3,6 @@
 Like `worker_turn`, which loads it, this file must import only names that release 0.3.0 has too.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import AsyncIterator, Iterable
 from contextlib import asynccontextmanager

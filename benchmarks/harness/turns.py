@@ -4,15 +4,13 @@ The starting system rotates between rounds. A temporary disturbance therefore te
 same round of every system, and ratios are computed within each round.
 """
 
-from __future__ import annotations
-
 import argparse
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any, Protocol, TypeAlias, TypeVar
+from typing import Any, Protocol
 
 import anyio
 from attrs import asdict, frozen
@@ -44,7 +42,7 @@ class Loop:
     """Latency at each of the `QUANTILES`."""
 
 
-Loops: TypeAlias = Mapping[int, Loop]
+type Loops = Mapping[int, Loop]
 """Measurements by round number."""
 
 
@@ -57,10 +55,7 @@ class Participant(Protocol):
     def missing(self) -> str: ...
 
 
-AnySystem = TypeVar("AnySystem", bound=Participant)
-
-
-async def in_turns(
+async def in_turns[AnySystem: Participant](
     systems: Sequence[AnySystem],
     options: argparse.Namespace,
     loads: int,

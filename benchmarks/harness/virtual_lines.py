@@ -1,7 +1,5 @@
 """Typical lines between two endpoints, in virtual time. The code also runs on distinv 0.7.0."""
 
-from __future__ import annotations
-
 from random import Random
 from statistics import median
 

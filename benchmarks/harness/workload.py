@@ -1,7 +1,5 @@
 """Workload constants shared by all systems."""
 
-from __future__ import annotations
-
 SKUS = tuple(f"SKU-{number:04}" for number in range(1_000))
 PLENTY = 10**12
 """Opening stock of each SKU, enough to outlast any benchmark."""

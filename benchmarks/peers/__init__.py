@@ -1,7 +1,5 @@
 """Systems comparable to distinv, which the suite starts and puts under load."""
 
-from __future__ import annotations
-
 from benchmarks.peers.api import Peer, StockSystem
 from benchmarks.peers.echo import Echo
 from benchmarks.peers.etcd import Etcd, EtcdFromPython

@@ -5,14 +5,12 @@ durability. Its guarantees are reported with its results, because a system that 
 well be faster.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from pathlib import Path
-from typing import Any, Generic, Literal, Protocol, TypeAlias, TypeVar
+from typing import Any, Literal, Protocol, TypeAlias, TypeVar
 
 import anyio
 from attrs import define, field, frozen
@@ -24,7 +22,7 @@ from distinv.errors import DistinvError
 Work: TypeAlias = Literal["updates", "linearizable reads"]
 """The request type: an update or a read of one of 1,000 SKUs."""
 
-Responses: TypeAlias = Sequence[tuple[float, float]]
+type Responses = Sequence[tuple[float, float]]
 """Completion time and latency of each request, in seconds. All processes use the system clock."""
 
 
@@ -150,7 +148,7 @@ Send: TypeAlias = Callable[[int, Payload], Awaitable[Any]]
 
 
 @define(eq=False)
-class Callers(Generic[Payload]):
+class Callers[Payload]:
     """A `Load` made of tasks in this process."""
 
     send: Send[Payload]
@@ -174,7 +172,7 @@ class Callers(Generic[Payload]):
 
 
 @asynccontextmanager
-async def calling(
+async def calling[Payload](
     send: Send[Payload], callers: int, payloads: Sequence[Payload]
 ) -> AsyncIterator[Callers[Payload]]:
     """Run `callers` tasks in this process. On exit, wait for their last responses."""

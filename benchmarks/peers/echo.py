@@ -5,8 +5,6 @@ to a file and sync it, and the leader responds once it and one follower have don
 syncs and event loop match distinv's, but there is no log, store or validation, and only one caller.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import sys

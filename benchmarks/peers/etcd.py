@@ -1,7 +1,5 @@
 """A three-member etcd cluster, driven by the official Go client or by a Python client."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

@@ -1,7 +1,5 @@
 """NATS JetStream: a stream with three replicas, each of which syncs every message."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from pathlib import Path

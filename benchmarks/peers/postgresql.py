@@ -3,8 +3,6 @@
 Each order is a single call to a function in `postgresql.sql` that does the same work as distinv.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Process management for the peers' servers, which must never outlive the suite."""
 
-from __future__ import annotations
-
 import importlib.util
 import re
 import shutil

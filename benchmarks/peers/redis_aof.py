@@ -1,7 +1,5 @@
 """A Redis primary that syncs every write and waits for one of two replicas."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path

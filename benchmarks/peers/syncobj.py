@@ -1,7 +1,5 @@
 """PySyncObj, which replicates a Python object across three processes. Callers run in the leader."""
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import AsyncIterator, Sequence

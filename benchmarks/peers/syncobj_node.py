@@ -5,8 +5,6 @@ input starts 64 callers; "stop" stops them and writes their responses to FILE. T
 callbacks on PySyncObj's own thread, which is the fastest way to use it.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import sys

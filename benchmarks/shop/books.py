@@ -3,8 +3,6 @@
 Each round runs `books_year` in a new process. With `--baseline`, another checkout has a turn too.
 """
 
-from __future__ import annotations
-
 import argparse
 from typing import Any
 

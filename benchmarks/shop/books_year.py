@@ -5,8 +5,6 @@
 The store is built if it does not exist. This module runs with release 0.5.0 or later.
 """
 
-from __future__ import annotations
-
 import inspect
 import json
 import sys

@@ -4,8 +4,6 @@ Each round is one day (`chain_day`) on a fresh copy of the store. With `--baseli
 servers of another checkout have a day in each round too.
 """
 
-from __future__ import annotations
-
 import argparse
 from datetime import date
 from pathlib import Path

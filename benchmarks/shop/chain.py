@@ -4,8 +4,6 @@
 process of its own, so that it cannot delay the till's event loop.
 """
 
-from __future__ import annotations
-
 import csv
 import random
 import subprocess

@@ -4,8 +4,6 @@
 therefore uses only what 0.4.0 has too. It prints its results as JSON.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import random

@@ -5,8 +5,6 @@
 One till sells without a pause. Each round backdates the backups, so that the server takes another.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import re

@@ -3,8 +3,6 @@
 Each round runs `import_job` in new processes. With `--baseline`, another checkout has a turn too.
 """
 
-from __future__ import annotations
-
 import argparse
 from pathlib import Path
 from typing import Any

@@ -4,8 +4,6 @@ Usage: `python -m benchmarks.shop.import_job JOB LINES`. The files go into the c
 This module uses only the public API of 0.5.0, so that it also runs with a checkout of that release.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 import sys

@@ -6,8 +6,6 @@ Each round starts a new process, which holds the page and one server. The baseli
 checkout of 0.9.0 or later.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import logging

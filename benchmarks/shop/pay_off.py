@@ -4,8 +4,6 @@ Run it with `python -m benchmarks.shop.pay_off`. Both items have the same number
 store. Each delivery is reversed after it is timed, so that the next one finds the same shortfall.
 """
 
-from __future__ import annotations
-
 import argparse
 import time
 from pathlib import Path

@@ -6,8 +6,6 @@ The times are CPU seconds of one thread, and include the store's work. The longe
 longest time for which another task had to wait.
 """
 
-from __future__ import annotations
-
 import argparse
 import csv
 import gzip

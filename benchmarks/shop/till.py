@@ -1,7 +1,5 @@
 """Measures what a `Till` costs the cashier and the servers, and compares that with its goals."""
 
-from __future__ import annotations
-
 import argparse
 import logging
 from typing import Any

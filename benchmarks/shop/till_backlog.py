@@ -7,8 +7,6 @@ python -m benchmarks.shop.till_backlog --receipts 10000 --mbit 1
 The servers and the branch have network namespaces of their own, and each has one other client.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Measures the time and memory that a new process needs to book a till's receipts of yesterday."""
 
-from __future__ import annotations
-
 import os
 from concurrent.futures import ProcessPoolExecutor
 from multiprocessing import get_context

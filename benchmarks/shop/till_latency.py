@@ -1,7 +1,5 @@
 """Times `Till.sell`, in turns with a synced SQLite insert in the same thread and directory."""
 
-from __future__ import annotations
-
 import json
 import sqlite3
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Counts the requests of a till's ordinary receipts, and the log entries of its waiting ones."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from unittest.mock import patch

@@ -1,7 +1,5 @@
 """The cluster, the goods and the tills that the measurements of the `till` part share."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from itertools import count

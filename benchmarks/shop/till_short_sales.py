@@ -3,8 +3,6 @@
 python -m benchmarks.shop.till_short_sales --sales 100000
 """
 
-from __future__ import annotations
-
 import argparse
 import logging
 from statistics import median

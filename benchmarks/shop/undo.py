@@ -5,8 +5,6 @@
 The program alternates between deliveries and edits of items. A real sale follows every tenth.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 from time import perf_counter

@@ -5,8 +5,6 @@ in one process, with an in-memory network and journals. The clock advances only 
 waiting, so machine load does not affect the result.
 """
 
-from __future__ import annotations
-
 import argparse
 import gc
 from collections.abc import Mapping

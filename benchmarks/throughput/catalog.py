@@ -1,7 +1,5 @@
 """Measures what a large catalog costs a server and `distinv web`."""
 
-from __future__ import annotations
-
 import argparse
 import sqlite3
 from contextlib import closing, suppress

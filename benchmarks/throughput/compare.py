@@ -3,8 +3,6 @@
 In each round, every peer is started, measured while idle, and then put under each load in turn.
 """
 
-from __future__ import annotations
-
 import argparse
 import time
 from collections.abc import Sequence

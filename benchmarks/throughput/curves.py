@@ -3,8 +3,6 @@
 The points of each curve are measured in interleaved rounds, with 64 callers.
 """
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager

@@ -5,8 +5,6 @@ the benchmark times a fixed computation, which tells a slow machine from a slow 
 backs up, verifies and restores one server's data.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import random

@@ -1,7 +1,5 @@
 """Measures a server's memory usage with many stock levels."""
 
-from __future__ import annotations
-
 from attrs import frozen
 
 from benchmarks.harness.machine import resident_bytes

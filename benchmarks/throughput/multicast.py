@@ -6,8 +6,6 @@ counters to a file next to the data directory. Everything runs on one machine, s
 savings in sending cost, not in network bandwidth.
 """
 
-from __future__ import annotations
-
 import argparse
 import mmap
 import sys

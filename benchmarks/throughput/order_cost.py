@@ -4,8 +4,6 @@ Run it with `python -m benchmarks.throughput.order_cost DIR`. Each tree runs thr
 client. The trees take turns of a second, so that changes in the machine's speed affect both alike.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import os

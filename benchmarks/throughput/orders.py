@@ -8,8 +8,6 @@ Its final stock must equal the opening stock minus the units shipped. A system t
 excluded from the comparison.
 """
 
-from __future__ import annotations
-
 import argparse
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Measures distinv alone: update and read rates, CPU time per process, and server memory."""
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Sequence
 from typing import Any, TypeAlias

@@ -3,8 +3,6 @@
 All clusters run at the same time, and each round measures them in random order.
 """
 
-from __future__ import annotations
-
 import argparse
 import time
 from collections import defaultdict

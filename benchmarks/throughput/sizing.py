@@ -6,8 +6,6 @@ takes orders and carts. Backup, verify and restore are measured only on real sto
 `MAINTAINED_MAX` orders, because they read the whole history.
 """
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Callable
 from contextlib import closing

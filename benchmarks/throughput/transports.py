@@ -4,8 +4,6 @@ Each round is a pair of measurements, one over each transport. The pairs alterna
 that a machine that gets faster or slower favors neither.
 """
 
-from __future__ import annotations
-
 import argparse
 from typing import Any, TypeAlias
 

@@ -1,7 +1,5 @@
 """Measures `distinv web`: order rate over HTTP, the cost of event streams, and page latency."""
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import resource

@@ -4,8 +4,6 @@ The part runs this file with `distinv` and `benchmarks` imported from the checko
 The file must therefore import only names that release 0.3.0 has too.
 """
 
-from __future__ import annotations
-
 import json
 import multiprocessing
 import random

@@ -5,8 +5,6 @@ share one client, as in the `orders` part. With `--baseline`, the clients and se
 checkout run in the same rounds.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

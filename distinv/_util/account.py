@@ -1,7 +1,5 @@
 """The result of checking the owner of a socket, which `transport` reports to `wire` and `web`."""
 
-from __future__ import annotations
-
 from enum import Enum, auto
 
 

@@ -1,7 +1,5 @@
 """Reporting of plugins that fail to start."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

@@ -1,7 +1,5 @@
 """Start child processes, and keep a child of a server in touch with its parent."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

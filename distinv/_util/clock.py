@@ -4,8 +4,6 @@ While the machine is suspended, the monotonic clock stops but the wall clock kee
 the suspended time lets callers tell this apart from a clock jump.
 """
 
-from __future__ import annotations
-
 import sys
 import time
 from functools import partial

@@ -1,7 +1,5 @@
 """Comparison of names as people search for them and sort them."""
 
-from __future__ import annotations
-
 import re
 import unicodedata
 

@@ -4,8 +4,6 @@ A lock belongs to all copies of its descriptor. A plain descriptor would therefo
 locked for as long as any forked worker lives.
 """
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from pathlib import Path
@@ -78,7 +76,7 @@ class Descriptor:
             return f"(pid {os.getpid()}), in this process"
         try:
             pid = int(positional_io.pread(self.number, _PID_BYTES_MAX, 0))
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return "(pid unknown)"
         if pid == os.getppid():
             return f"(pid {pid}), in the parent of this process"

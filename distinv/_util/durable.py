@@ -1,7 +1,5 @@
 """The syncs and the replacement of files that every promise of durability relies on."""
 
-from __future__ import annotations
-
 import errno
 import os
 import sys

@@ -1,7 +1,5 @@
 """Sources of randomness, which the I/O layer injects into the deterministic code."""
 
-from __future__ import annotations
-
 import os
 from random import Random
 

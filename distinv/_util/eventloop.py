@@ -17,7 +17,7 @@ from collections.abc import Callable, Coroutine, Generator
 from contextlib import AsyncExitStack, suppress
 from contextvars import copy_context
 from threading import get_ident
-from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 import anyio
 import anyio.lowlevel
@@ -48,7 +48,7 @@ class Future(Protocol[T]):
     def __await__(self) -> Generator[Any, Any, T]: ...
 
 
-class _EventFuture(Generic[T]):
+class _EventFuture[T]:
     __slots__ = ("_event", "_result")
 
     def __init__(self) -> None:
@@ -166,7 +166,7 @@ async def close_stack(stack: AsyncExitStack, error: BaseException | None) -> Non
         await stack.aclose()
 
 
-class SocketReader(Generic[T]):
+class SocketReader[T]:
     """Calls the non-blocking `read` when the socket is readable, on behalf of one waiting task.
 
     `read` must return a falsy value if there turned out to be no data. `others` are further sockets

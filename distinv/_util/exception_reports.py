@@ -5,8 +5,6 @@ directory in an environment variable, and each process writes its tracebacks the
 it may be killed before its log is written. Outside a trial, reporting does nothing.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import threading

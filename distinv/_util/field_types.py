@@ -5,8 +5,6 @@ enforces them, so the core can hash, store and count received values without fur
 ensures that every message field has such a type.
 """
 
-from __future__ import annotations
-
 from typing import Annotated, TypeAlias
 
 from msgspec import Meta

@@ -1,7 +1,5 @@
 """An identity for this process that differs from that of every process it was forked from."""
 
-from __future__ import annotations
-
 import os
 
 _ancestors: list[None] = []

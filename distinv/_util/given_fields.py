@@ -4,20 +4,16 @@ The class needs a last field `_given`, which `given_first` moves to the front. `
 the caller's changes and then the copied fields in order, so `_given` separates the two.
 """
 
-from __future__ import annotations
-
 from functools import wraps
 from itertools import takewhile
-from typing import Any, TypeVar
-
-_Class = TypeVar("_Class", bound=type)
+from typing import Any
 
 
 def given_first(cls: type, fields: list[Any]) -> list[Any]:
     return [fields[-1], *fields[:-1]]
 
 
-def records_given(cls: _Class) -> _Class:
+def records_given[Class: type](cls: Class) -> Class:
     """Make the constructor add the names of the caller's arguments to `_given`."""
     original = vars(cls)["__init__"]
 

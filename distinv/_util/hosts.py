@@ -4,8 +4,6 @@ An address is a `(host, port)` pair. An IPv6 host is never in brackets and never
 link-local IPv6 host ends in `%ZONE`, which names an interface of this machine.
 """
 
-from __future__ import annotations
-
 
 def format_host(host: str) -> str:
     """Return a host in the form that a port can follow: an IPv6 address is put in brackets."""

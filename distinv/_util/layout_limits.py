@@ -1,7 +1,5 @@
 """Limit the size and nesting of a layout, because tomllib needs quadratic memory for a deep key."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 

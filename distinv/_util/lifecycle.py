@@ -4,8 +4,6 @@ A task group must be exited by the task that entered it. Fixtures, notebook cell
 generators close an object from another task, so each object keeps its groups in a task of its own.
 """
 
-from __future__ import annotations
-
 import logging
 import math
 import signal
@@ -170,7 +168,7 @@ class Detached:
         """Wait for an event. If the caller is interrupted, cancel the task and wait for its end."""
         try:
             await event.wait()
-        except (anyio.get_cancelled_exc_class(), KeyboardInterrupt):
+        except anyio.get_cancelled_exc_class(), KeyboardInterrupt:
             self._closing.set()
             self._scope.cancel()
             with anyio.CancelScope(shield=True):

@@ -1,7 +1,5 @@
 """Texts for people that keep their template and values, so that they can be formatted last."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
 from typing import Any, Self

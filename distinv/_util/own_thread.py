@@ -1,23 +1,18 @@
 """Runs a blocking function in a thread of its own, where anyio's shared workers will not do."""
 
-from __future__ import annotations
-
 import _socket
 import socket
 from collections.abc import Callable
 from contextlib import closing, suppress
 from contextvars import copy_context
 from threading import Thread
-from typing import TypeVar
 
 import anyio
 
 from distinv._util.threads import start_native_thread
 
-T = TypeVar("T")
 
-
-async def run_in_own_thread(work: Callable[[], T], name: str, *, native: bool = False) -> T:
+async def run_in_own_thread[T](work: Callable[[], T], name: str, *, native: bool = False) -> T:
     """Call `work` in a new daemon thread, and return its result or raise its exception.
 
     The thread delays neither cancellation nor program exit. If gevent has patched `threading`, it

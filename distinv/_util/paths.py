@@ -1,7 +1,5 @@
 """The one way to turn a user's path into the name of a file."""
 
-from __future__ import annotations
-
 import logging
 import os
 from pathlib import Path
@@ -48,5 +46,5 @@ def _has_data(path: str) -> bool:
     """Return whether anything but an empty folder is at `path`."""
     try:
         return bool(os.listdir(path))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return os.path.lexists(path)

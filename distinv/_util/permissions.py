@@ -4,8 +4,6 @@ A new file or directory is private from its creation, whatever the umask. An exi
 mode, and a file that replaces another takes over that mode.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import stat

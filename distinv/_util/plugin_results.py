@@ -1,13 +1,9 @@
 """The error for a plugin's method that returns None, usually because it lacks a `return`."""
 
-from __future__ import annotations
-
-from typing import NoReturn, TypeVar
+from typing import NoReturn
 
 from distinv._util.exception_reports import report_exception
 from distinv.errors import PluginError
-
-_Result = TypeVar("_Result")
 
 _ACTIONS = {
     "election": "a list of actions, such as [Nominate(node)]; for no action, `return []`",
@@ -40,7 +36,7 @@ RESULTS = {
 """The results of the other kinds. Predicates are omitted, because None works as False."""
 
 
-def required_result(kind: str, method: str, result: _Result | None) -> _Result:
+def required_result[Result](kind: str, method: str, result: Result | None) -> Result:
     """Return the result of a plugin's method, or raise PluginError if it is None."""
     if result is None:
         expected = _ACTIONS.get(kind) or RESULTS[kind][method]

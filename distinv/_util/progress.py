@@ -4,14 +4,10 @@ The listener is a context variable, so it reaches nested calls and worker thread
 argument. Without a listener, nothing is counted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import TypeAlias, TypeVar
-
-T = TypeVar("T")
+from typing import TypeAlias
 
 Listener: TypeAlias = Callable[[str, int, int | None], object]
 """Receives the name of a phase, the amount done, and the total amount if it is known."""
@@ -35,12 +31,12 @@ def report(phase: str, done: int = 0, total: int | None = None) -> None:
         listener(phase, done, total)
 
 
-def tracked(phase: str, items: Iterable[T], count: Callable[[], int]) -> Iterable[T]:
+def tracked[T](phase: str, items: Iterable[T], count: Callable[[], int]) -> Iterable[T]:
     """Return `items`, and report progress as they are consumed. `count` returns their number."""
     return items if _LISTENER.get() is None else _tracked(phase, items, count)
 
 
-def _tracked(phase: str, items: Iterable[T], count: Callable[[], int]) -> Iterator[T]:
+def _tracked[T](phase: str, items: Iterable[T], count: Callable[[], int]) -> Iterator[T]:
     report(phase)
     total = count()
     for done, item in enumerate(items):

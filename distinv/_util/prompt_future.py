@@ -1,7 +1,5 @@
 """An asyncio future that resumes its task without another iteration of the event loop."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextvars import Context

@@ -1,7 +1,5 @@
 """Read and copy files from a disk that may be failing, with errors that name the right file."""
 
-from __future__ import annotations
-
 import errno
 import os
 from collections.abc import Iterator

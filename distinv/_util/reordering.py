@@ -1,13 +1,8 @@
 """A reordering buffer for numbered segments, which tracks early and missing ones."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
-from typing import Generic, TypeVar
 
 import msgspec
-
-Segment = TypeVar("Segment")
 
 
 class Gap(msgspec.Struct):
@@ -18,7 +13,7 @@ class Gap(msgspec.Struct):
     asked: int = 0
 
 
-class Reordering(Generic[Segment]):
+class Reordering[Segment]:
     """Buffers out-of-order segments and tracks the gaps between them.
 
     Invariant: every segment from `next` to `known - 1` is either buffered (in `early`) or missing

@@ -6,8 +6,6 @@
   holds a lock on a file in its directory, so other runs leave that directory alone.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import re
@@ -48,7 +46,7 @@ def scratch_dir(parent: Path | None = None) -> Iterator[Path]:
             stack.callback(shutil.rmtree, folder, ignore_errors=True)
             try:
                 stack.enter_context(_locked(folder))
-            except (BlockingIOError, FileNotFoundError):
+            except BlockingIOError, FileNotFoundError:
                 continue  # Another run found the directory before it was locked, and removes it.
             except OSError as error:
                 if error.errno not in _NO_LOCKS:

@@ -1,7 +1,5 @@
 """Names for servers in messages. A name defaults to the data directory's, so names can repeat."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from typing import Protocol

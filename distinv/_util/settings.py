@@ -5,21 +5,18 @@ returns the value in its proper type, or raises an error that names the setting.
 `InvalidRequest` as that `error`.
 """
 
-from __future__ import annotations
-
 import math
 import os
 from collections.abc import Iterable
 from contextlib import suppress
 from operator import index
-from typing import Any, TypeAlias, TypeVar
+from typing import Any, TypeAlias
 
 import attrs
 
 from distinv._util.paths import expand_home
 from distinv.errors import ConfigError, DistinvError
 
-T = TypeVar("T")
 _Error: TypeAlias = type[DistinvError]
 
 _YES = frozenset({"1", "true", "t", "yes", "y", "on", "enable", "enabled"})
@@ -64,7 +61,7 @@ def checked_number(name: str, value: Any) -> float:
         return index(value)
     try:
         number = float(value)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         number = math.nan
     if math.isnan(number):
         raise ConfigError(f"{name} must be a number, not {value!r:.60}")
@@ -95,7 +92,7 @@ def checked_path(name: str, value: str | os.PathLike[str], error: _Error = Confi
     return expand_home(path)
 
 
-def checked_list(name: str, values: Iterable[T] | None) -> list[T]:
+def checked_list[T](name: str, values: Iterable[T] | None) -> list[T]:
     """Return the items of any iterable except text. None and empty text have no items."""
     if values is None:
         return []

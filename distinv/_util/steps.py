@@ -1,9 +1,7 @@
 """Long work that can pause, so that a server can answer other requests in between."""
 
-from __future__ import annotations
-
 from collections.abc import Generator
-from typing import Generic, TypeAlias, TypeVar
+from typing import TypeAlias, TypeVar
 
 T = TypeVar("T")
 
@@ -11,7 +9,7 @@ Steps: TypeAlias = Generator[None, None, T]
 """A generator that yields after every few milliseconds of work, and returns the work's result."""
 
 
-class Stepwise(Generic[T]):
+class Stepwise[T]:
     """A function whose work can be done in advance, by iterating over `steps`.
 
     The iteration never raises. Calling the function does the remaining steps, and then returns the

@@ -1,16 +1,11 @@
 """Keep the caller of a worker thread from closing what the thread still uses."""
 
-from __future__ import annotations
-
 import sys
 import threading
 from collections.abc import Callable
-from typing import Generic, TypeVar
-
-T = TypeVar("T")
 
 
-class ThreadWork(Generic[T]):
+class ThreadWork[T]:
     """A function for another thread, which does not run once `close` has returned.
 
     A shielded `await` can still end before its thread does: through KeyboardInterrupt, asyncio's
@@ -37,6 +32,6 @@ class ThreadWork(Generic[T]):
         try:
             with self._running:
                 pass
-        except (KeyboardInterrupt, SystemExit):
+        except KeyboardInterrupt, SystemExit:
             self.close()
             raise

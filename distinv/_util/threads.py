@@ -8,8 +8,6 @@ This module checks for gevent on each use, not at import, because `gunicorn --pr
 application first and patches its workers later.
 """
 
-from __future__ import annotations
-
 import _thread
 import socket
 import sys

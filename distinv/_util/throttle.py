@@ -1,7 +1,5 @@
 """A per-key rate limiter for a bounded number of keys."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 
 

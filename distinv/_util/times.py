@@ -1,7 +1,5 @@
 """Parse and print times. The parser never guesses, and accepts every printed time."""
 
-from __future__ import annotations
-
 import os
 import re
 from datetime import UTC, date, datetime, time, tzinfo
@@ -88,7 +86,7 @@ def _readings(naive: datetime) -> list[datetime]:
     try:
         seconds = [naive.replace(microsecond=0, fold=fold).timestamp() for fold in (0, 1)]
         moments = [datetime.fromtimestamp(each, UTC).astimezone() for each in seconds]
-    except (ValueError, OverflowError, OSError):
+    except ValueError, OverflowError, OSError:
         return [naive.replace(tzinfo=UTC)] * 2  # Dates such as 9999-12-31 have no local time.
     return [each.replace(microsecond=naive.microsecond) for each in moments]
 
@@ -97,7 +95,7 @@ def format_time(at: datetime) -> str:
     """Return the exact local time, with its offset."""
     try:
         return str(at.astimezone())
-    except (ValueError, OverflowError, OSError):
+    except ValueError, OverflowError, OSError:
         return str(at)
 
 

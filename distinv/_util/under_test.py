@@ -8,8 +8,6 @@ The programs that a test starts learn of the run from their environment.
 This module imports little, because every pytest run loads it.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import sys

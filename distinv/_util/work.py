@@ -5,13 +5,8 @@ A server cannot interrupt a command, so it sends its heartbeats from within thes
 hardly any SQL needs to call this module. A report never affects the computation.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Iterable, Iterator
-from typing import TypeVar
-
-T = TypeVar("T")
 
 _ITEMS_PER_REPORT = 64
 
@@ -31,7 +26,7 @@ def report_work() -> None:
         on_work()
 
 
-def reporting_work(items: Iterable[T]) -> Iterator[T]:
+def reporting_work[T](items: Iterable[T]) -> Iterator[T]:
     """Yield `items`, and call `report_work` at intervals as they are consumed."""
     for number, item in enumerate(items):
         if number % _ITEMS_PER_REPORT == 0:

@@ -5,31 +5,23 @@ Frameworks that choose between the two statements by `isinstance` or `hasattr` w
 wrong one. A class therefore gets only the method that Python looks up first, and the lookup fails.
 """
 
-from __future__ import annotations
-
-import sys
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import Any
 
-_Class = TypeVar("_Class", bound=type)
-
-if sys.version_info >= (3, 14):
-    _FIRST_LOOKUP = {"with": "__exit__", "async with": "__aexit__"}
-else:
-    _FIRST_LOOKUP = {"with": "__enter__", "async with": "__aenter__"}
+_FIRST_LOOKUP = {"with": "__exit__", "async with": "__aexit__"}
 
 
 class WrongWithStatement(TypeError, AttributeError):
     """A `TypeError` like Python's own, which `hasattr` takes for a missing attribute."""
 
 
-def refuses(statement: str, advice: str) -> Callable[[_Class], _Class]:
+def refuses[Class: type](statement: str, advice: str) -> Callable[[Class], Class]:
     """Return a class decorator that adds advice to the error of "with" or "async with"."""
 
     method = _FIRST_LOOKUP[statement]
 
-    def decorate(cls: _Class) -> _Class:
+    def decorate(cls: Class) -> Class:
         def look_up(self: Any) -> Any:
             with suppress(AttributeError):
                 return getattr(super(cls, self), method)  # A mixin may support the statement.

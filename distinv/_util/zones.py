@@ -1,7 +1,5 @@
 """The name of the local time zone, and the check that the system knows it."""
 
-from __future__ import annotations
-
 import os
 import re
 import time

@@ -1,14 +1,10 @@
 """Helpers that run asynchronous code without an event loop, on a backend that never suspends."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Coroutine, Iterator
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 
-def run_now(coroutine: Coroutine[Any, Any, T]) -> T:
+def run_now[T](coroutine: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine that never suspends, and return its value."""
     try:
         coroutine.send(None)
@@ -19,7 +15,7 @@ def run_now(coroutine: Coroutine[Any, Any, T]) -> T:
     raise AssertionError("the backend of a blocking inventory must not suspend")
 
 
-def iterate_now(stream: AsyncIterator[T]) -> Iterator[T]:
+def iterate_now[T](stream: AsyncIterator[T]) -> Iterator[T]:
     """Return a blocking iterator. Unlike a generator, it can be resumed after an error."""
 
     async def next_or_none() -> T | None:

@@ -1,7 +1,5 @@
 """Conversion of results and errors to JSON values, for applications, HTTP and the command line."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping
@@ -29,7 +27,7 @@ In JSON, such a field is accompanied by `NAME_str`, which has the ids as decimal
 _SCALARS = frozenset({str, int, bool, type(None)})
 _VALUE_MODULES = ("distinv.model", "distinv.import_report")
 """The modules whose classes are encoded with their fields in alphabetical order."""
-_SCALAR_ANNOTATIONS = ("str", "int", "bool", "datetime")
+_SCALAR_ANNOTATIONS = (str, int, bool, datetime)
 _signature = cache(signature)
 
 
@@ -101,8 +99,12 @@ def _field_sorter(kind: type) -> Callable[[Any], Any]:
 
     fields = [each for each in attrs.fields(kind) if not each.name.startswith("_")]
     fields.sort(key=lambda each: (each.inherited, each.name))
-    types = {each.name: str(each.type).removesuffix(" | None") for each in fields}
-    nested = [name for name in types if types[name] not in _SCALAR_ANNOTATIONS]
+    types = {each.name: each.type for each in fields}
+    nested = [
+        name
+        for name in types
+        if all(types[name] not in (each, each | None) for each in _SCALAR_ANNOTATIONS)
+    ]
     struct = msgspec.defstruct(kind.__name__, list(types))
     read_fields = attrgetter(*types)
 

@@ -1,10 +1,7 @@
 """Reading many lists at once, such as the ledger of each SKU of a sale."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from functools import partial
-from typing import Generic, TypeVar
 
 from attrs import Factory, evolve, frozen
 
@@ -12,8 +9,6 @@ from distinv.api.backend import WINDOW, Backend
 from distinv.api.paging import PAGE_ROWS, AsyncStream, Ends
 from distinv.api.query_builders import PreparedQuery
 from distinv.model import Cursor, Page
-
-T = TypeVar("T")
 
 _ROWS_UNDER_WAY = 4 * PAGE_ROWS
 """The most entries that concurrent searches request, so that their replies fit a slow line."""
@@ -25,7 +20,7 @@ def page_rows_for(searches: int) -> int:
 
 
 @frozen
-class _Position(Generic[T]):
+class _Position[T]:
     """The place at which one list continues."""
 
     number: int
@@ -34,7 +29,7 @@ class _Position(Generic[T]):
     ends: Ends = Factory(dict)
 
 
-def rows_of_each(
+def rows_of_each[T](
     backend: Backend, builds: Iterable[Callable[..., PreparedQuery[Page[T]]]]
 ) -> AsyncStream[tuple[int, T]]:
     """Like `paging.rows` for several lists. Their rows are interleaved, but each keeps its order.
@@ -60,7 +55,7 @@ def rows_of_each(
     return AsyncStream(more)
 
 
-async def _read_page(backend: Backend, position: _Position[T], limit: int) -> Page[T]:
+async def _read_page[T](backend: Backend, position: _Position[T], limit: int) -> Page[T]:
     return await backend.query_page(
         lambda cursor: position.build(after=cursor, limit=limit), position.after, position.ends
     )

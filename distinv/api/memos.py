@@ -4,8 +4,6 @@ A memo lasts as long as its reservation, so that of an open reservation outlives
 "Memos" in docs/extend/protocol.md has the rules.
 """
 
-from __future__ import annotations
-
 from functools import cached_property
 
 from distinv.api.builders.base import Call, call_of

@@ -4,11 +4,9 @@ Servers reject such a command like a sale, with the wanted and the available uni
 replicated state and cannot change, so the client reads the levels and rewords only the message.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
-from typing import NamedTuple, TypeAlias, TypeVar
+from typing import NamedTuple, TypeAlias
 
 from distinv._util.messages import set_text
 from distinv.api import query_builders
@@ -20,8 +18,6 @@ from distinv.inventory.protocol.commands import Kind, Operation
 from distinv.inventory.protocol.rejections import SHORTAGES, Reason, reason_of
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import Level, Shortage
-
-T = TypeVar("T")
 
 _TIMEOUT_S = 1.0
 """An outage must not hold up the rejection for long."""
@@ -128,7 +124,7 @@ def _short_timeout(of_command: Timeout) -> float:
     return min(_TIMEOUT_S, seconds_of(of_command))
 
 
-async def _try_query(backend: Backend, query: PreparedQuery[T]) -> T | None:
+async def _try_query[T](backend: Backend, query: PreparedQuery[T]) -> T | None:
     """Return the result of a query, or None if it fails or the caller may not read."""
     if backend.claims is None or backend.claims.may("read"):
         with suppress(DistinvError):

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable
-from typing import TYPE_CHECKING, Any, Generic, Self, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Self, TypeAlias, TypeVar
 
 from attrs import evolve
 
@@ -32,7 +32,7 @@ RunQuery: TypeAlias = Callable[[PreparedQuery[Page[Any]]], Awaitable[Page[Any]]]
 PAGE_ROWS = LIMITS.page_rows
 
 
-class AsyncStream(Generic[T]):
+class AsyncStream[T]:
     """An async iterator over values that arrive in batches. It does not need to be closed."""
 
     def __init__(self, more: Callable[[], Awaitable[Iterable[T] | None]]) -> None:
@@ -60,7 +60,7 @@ class AsyncStream(Generic[T]):
         return ready
 
 
-def follow(
+def follow[T](
     fetch: Callable[[Any], Awaitable[Page[T]]], after: Cursor | None = None
 ) -> AsyncStream[Page[T]]:
     """Iterate over the pages that `fetch` returns for each cursor, without a fixed end."""
@@ -78,7 +78,9 @@ def follow(
     return AsyncStream(more)
 
 
-def pages(backend: Backend, build: Callable[..., PreparedQuery[Page[T]]]) -> AsyncStream[Page[T]]:
+def pages[T](
+    backend: Backend, build: Callable[..., PreparedQuery[Page[T]]]
+) -> AsyncStream[Page[T]]:
     """Iterate over the pages of a query. `build` must accept the keywords `after` and `limit`."""
     ends: Ends = {}
 
@@ -88,7 +90,7 @@ def pages(backend: Backend, build: Callable[..., PreparedQuery[Page[T]]]) -> Asy
     return follow(lambda cursor: backend.query_page(query_after, cursor, ends))
 
 
-def rows(backend: Backend, build: Callable[..., PreparedQuery[Page[T]]]) -> AsyncStream[T]:
+def rows[T](backend: Backend, build: Callable[..., PreparedQuery[Page[T]]]) -> AsyncStream[T]:
     """Iterate over the rows of all `pages`. After an error, the iterator retries the same page."""
     remaining = pages(backend, build)
     found: list[T] = []
@@ -110,7 +112,7 @@ def rows(backend: Backend, build: Callable[..., PreparedQuery[Page[T]]]) -> Asyn
     return AsyncStream(more)
 
 
-async def read_page(
+async def read_page[T](
     run: RunQuery,
     prepared: PreparedQuery[Page[T]],
     ends: Ends | None,

@@ -4,8 +4,6 @@ A pinning cursor is a `(sku, location)` pair like any other level cursor. Its lo
 by a NUL character, which no name contains, and by the pins as JSON.
 """
 
-from __future__ import annotations
-
 from datetime import date, datetime, time
 
 import msgspec
@@ -69,7 +67,7 @@ def split_cursor(after: Cursor | None) -> tuple[tuple[str, str] | None, tuple[Pi
     location, is_pinned, pins = rest.partition("\0")
     try:
         return (sku, location), _decode_pins(pins) if is_pinned else ()
-    except (msgspec.MsgspecError, ValueError):
+    except msgspec.MsgspecError, ValueError:
         raise InvalidRequest(
             "`after` must be a SKU, or the `next` cursor of a previous page."
         ) from None

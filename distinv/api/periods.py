@@ -1,7 +1,5 @@
 """Tell a caller how the seqs and times that limit a report or a query were understood."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 from datetime import datetime

@@ -1,7 +1,5 @@
 """The advice for a correction that is rejected because some of its units are gone."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from distinv.errors import DistinvError

@@ -1,7 +1,5 @@
 """List the reorder points alone. The public list also adds up every item's stock."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from typing import Any
 

@@ -4,8 +4,6 @@ A replay reports the success of the first attempt. If the reservation has been r
 expired since, the caller would take a payment for goods that anyone can buy.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from distinv.api.arguments import Timeout

@@ -5,9 +5,7 @@ goes straight to `Backend.send`. The other branches handle count sheets, replaye
 the messages of some rejections.
 """
 
-from __future__ import annotations
-
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from attrs import evolve
 
@@ -24,10 +22,8 @@ from distinv.errors import CountBelowCommitted, InsufficientStock
 from distinv.inventory.protocol import commands
 from distinv.model import Count, Receipt, Reservation
 
-T = TypeVar("T")
 
-
-async def send(backend: Backend, call: Call[T], timeout: Timeout) -> T:
+async def send[T](backend: Backend, call: Call[T], timeout: Timeout) -> T:
     """Send the command of a method, and return the method's result."""
     try:
         if is_sheet(call):

@@ -1,7 +1,5 @@
 """The error for shortages that a client has computed itself."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from attrs import astuple

@@ -8,8 +8,6 @@ whole command might fit on a second attempt, and would then count those parts ag
 that attempt fail, and leads it to the same parts, whose own keys are replayed.
 """
 
-from __future__ import annotations
-
 from typing import Protocol, TypeVar
 
 from distinv.errors import DistinvError, IdempotencyKeyReused
@@ -40,7 +38,7 @@ def is_too_much_work(error: DistinvError) -> bool:
     return reason in (Reason.HISTORY_TOO_LONG, Reason.TOO_MUCH_WORK)
 
 
-async def send_in_parts(
+async def send_in_parts[Part_contra](
     splitter: Splitter[Part_contra], whole: Part_contra, rejection: DistinvError
 ) -> bool:
     """Send a rejected command in parts. Return False instead if its rejection stands."""

@@ -1,7 +1,5 @@
 """The references under which a `Till` books its receipts, and by which others recognize them."""
 
-from __future__ import annotations
-
 TILL_PREFIX = "distinv-till:"
 """A plain `till:` could be the start of references that a shop already uses for its orders."""
 

@@ -5,8 +5,6 @@ that folder even remains a mount point. A folder on another disk therefore gets 
 the file `backups-disk` in the data directory lists the folders that must have one.
 """
 
-from __future__ import annotations
-
 import errno
 import logging
 import os

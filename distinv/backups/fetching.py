@@ -1,7 +1,5 @@
 """Fetch a backup into a temporary file of the live page, which may share a disk with a server."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from pathlib import Path
 from typing import NamedTuple

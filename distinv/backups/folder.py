@@ -9,8 +9,6 @@ the seq. Invariant: rotation deletes only files with this pattern, and with the 
 the running server. Renaming a file therefore exempts it.
 """
 
-from __future__ import annotations
-
 import errno
 import re
 import shutil

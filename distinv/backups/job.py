@@ -7,8 +7,6 @@ Invariant: a new file gets its name only after it is verified, and after any bac
 history are exempt from rotation. A crash at any point therefore loses no good backup.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from datetime import datetime

@@ -9,8 +9,6 @@ may use the same folder, but it cannot close the original. Neither can a client:
 may come from such a copy, and any client can invent one.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import socket

@@ -1,7 +1,5 @@
 """The state of a server's daily backups, for its live page and its status."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 import msgspec

@@ -1,7 +1,5 @@
 """Arithmetic on the lines of an order. A line without a location matches every location."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable
 

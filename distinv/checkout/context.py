@@ -1,7 +1,5 @@
 """The objects that all steps of a settlement share."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from attrs import Factory, define, evolve, frozen

@@ -1,7 +1,5 @@
 """Replaces the kits in a statement, because reservations and the ledger have only their parts."""
 
-from __future__ import annotations
-
 from collections import Counter
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """The memo that an order keeps with its open reservations."""
 
-from __future__ import annotations
-
 import zlib
 
 import msgspec

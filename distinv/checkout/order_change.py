@@ -1,7 +1,5 @@
 """One atomic change of an order's reservations, and the memo that goes with it. No I/O."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from distinv.api import calls

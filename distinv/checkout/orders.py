@@ -1,7 +1,5 @@
 """The reserved and shipped units of one order, as its reservations and the ledger show them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import partial
 from hashlib import sha256

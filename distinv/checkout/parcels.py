@@ -4,8 +4,6 @@ Parcels have no ids, and a shop may report them in any order. Each booked unit t
 one stated unit: preferably one with the same time, and otherwise the oldest (invariant 9).
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 from itertools import groupby

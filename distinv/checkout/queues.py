@@ -1,7 +1,5 @@
 """The queue of backorders at each level, in which the oldest gets the free units first."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 from weakref import WeakKeyDictionary

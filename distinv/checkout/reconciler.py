@@ -5,12 +5,9 @@ it for the others, a window at a time. The remaining orders compete for goods, s
 again and corrected one after another.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
-from typing import TypeAlias
 
 from attrs import frozen
 
@@ -28,7 +25,7 @@ from distinv.checkout.statements import OrderStatus, Statement, report_of
 from distinv.errors import OutcomeUnknown, StaleVersion, Unavailable
 from distinv.model import Reservation, ReservationState
 
-AskShop: TypeAlias = Callable[[str], Awaitable[OrderStatus]]
+type AskShop = Callable[[str], Awaitable[OrderStatus]]
 
 
 @frozen

@@ -4,8 +4,6 @@ A shop keeps repeating that an order has left. The books may lack those units be
 is new, but also because it was undone, is archived, or happened before the shop used the checkout.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from attrs import evolve

@@ -1,7 +1,5 @@
 """Delivery of the checkout's warnings to its caller, who may be in another process."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterator
 from contextlib import contextmanager

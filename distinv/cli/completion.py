@@ -1,7 +1,5 @@
 """`distinv completion`: shell completion for commands, options and file names."""
 
-from __future__ import annotations
-
 import argparse
 
 from distinv.cli.options import Commands

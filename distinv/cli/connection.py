@@ -9,7 +9,7 @@ from __future__ import annotations
 import argparse
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import TYPE_CHECKING, TypeVar, cast
+from typing import TYPE_CHECKING, cast
 
 from distinv.cli.options import (
     background_tasks,
@@ -26,7 +26,6 @@ if TYPE_CHECKING:
     from distinv.client.client import InventoryClient
     from distinv.partitions.client import PartitionedClient
 
-T = TypeVar("T")
 
 SOON_S = 1.0
 """Delay before listening for other clusters. Most commands finish sooner and never listen."""
@@ -36,7 +35,7 @@ POLL_S = 0.05
 _NAMED_MAX = 5
 
 
-def with_client(
+def with_client[T](
     options: argparse.Namespace,
     work: Callable[[InventoryClient], Awaitable[T]],
     *,
@@ -55,7 +54,7 @@ def with_client(
     return run_on(options.backend, partial(_with_client, options, work, is_one_shot))
 
 
-async def _with_client(
+async def _with_client[T](
     options: argparse.Namespace, work: Callable[[InventoryClient], Awaitable[T]], is_one_shot: bool
 ) -> T:
     from distinv.api.backend import backend_of
@@ -73,7 +72,7 @@ async def _with_client(
             options.was_connected = backend_of(client).cluster_id() != 0
 
 
-def with_partitions(
+def with_partitions[T](
     options: argparse.Namespace,
     work: Callable[[PartitionedClient], Awaitable[T]],
     *,
@@ -115,7 +114,7 @@ async def _require_address(options: argparse.Namespace, client: InventoryClient)
         raise no_address(listed.unresolved())
 
 
-async def with_cluster_hint(options: argparse.Namespace, work: Callable[[], Awaitable[T]]) -> T:
+async def with_cluster_hint[T](options: argparse.Namespace, work: Callable[[], Awaitable[T]]) -> T:
     """Run `work`, and add the names of any other clusters found to a NoServer error."""
     import anyio
 

@@ -4,8 +4,6 @@ Each group imports its modules when it is added, so that a command starts withou
 others. These are import statements, because PyInstaller cannot follow a module's name in a string.
 """
 
-from __future__ import annotations
-
 from distinv.cli.options import Commands
 
 

@@ -1,7 +1,5 @@
 """Formatting of `--help`: default values, and commands grouped by task."""
 
-from __future__ import annotations
-
 import argparse
 import textwrap
 from collections.abc import Callable, Mapping

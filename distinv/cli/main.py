@@ -5,8 +5,6 @@ usage or configuration error, 3 if the cluster is unavailable, and 4 if the comm
 applied. With `--json`, the output ends with one JSON object, even after an error.
 """
 
-from __future__ import annotations
-
 import argparse
 import logging
 import os

@@ -10,7 +10,7 @@ from contextlib import asynccontextmanager
 from importlib import import_module
 from importlib.util import find_spec
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, TypeAlias
 
 from distinv._util import platforms
 from distinv._util.paths import expand_home
@@ -28,7 +28,6 @@ if TYPE_CHECKING:
 else:
     Commands = Any
 
-T = TypeVar("T")
 
 CLUSTER_VARIABLE = "DISTINV_CLUSTER"
 
@@ -137,11 +136,11 @@ def add_partitions(parser: argparse.ArgumentParser) -> None:
 def login_name() -> str | None:
     try:
         return getpass.getuser()
-    except (KeyError, OSError, ImportError):  # The user in a container may have no name.
+    except KeyError, OSError, ImportError:  # The user in a container may have no name.
         return None
 
 
-def checked_type(
+def checked_type[T](
     words: str, convert: Callable[[str], T], good: Callable[[T], bool] = lambda _: True
 ) -> Callable[[str], T]:
     """Return an argparse type that converts and validates a value.
@@ -295,7 +294,7 @@ def listen_address(text: str) -> tuple[str, int]:
     return host or "127.0.0.1", port
 
 
-def run_on(backend: str, main: Callable[[], Awaitable[T]], *, use_selector: bool = False) -> T:
+def run_on[T](backend: str, main: Callable[[], Awaitable[T]], *, use_selector: bool = False) -> T:
     """Run `main` in a new event loop. Raises ConfigError if the backend is not installed.
 
     With `use_selector`, asyncio watches the sockets itself on Windows too. That loop is limited to

@@ -4,8 +4,6 @@ Names, SKUs and notes are untrusted, and may contain terminal escape sequences. 
 output therefore goes through `sanitize`, and no other CLI module prints directly.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import logging

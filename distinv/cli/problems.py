@@ -1,7 +1,5 @@
 """Error messages and exit statuses of failed commands."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from distinv._util.messages import (

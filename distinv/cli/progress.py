@@ -1,7 +1,5 @@
 """The progress bar of long commands, which appears only if standard error is a terminal."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Options and argument types for points in time. A time without a zone is local time."""
 
-from __future__ import annotations
-
 import argparse
 import calendar
 import re
@@ -82,5 +80,5 @@ def _time(text: str, date_means: time | None, problem: str) -> datetime:
         return parse_time(text, date_means).astimezone()
     except (UnclearTime, UnknownZone) as error:
         raise argparse.ArgumentTypeError(str(error)) from None
-    except (ValueError, OverflowError, OSError):  # Windows has no local time before 1970.
+    except ValueError, OverflowError, OSError:  # Windows has no local time before 1970.
         raise argparse.ArgumentTypeError(f"{text!r} is {problem} such as {_EXAMPLE}") from None

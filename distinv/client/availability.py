@@ -1,7 +1,5 @@
 """Log messages and errors that explain which server this client uses, or why it has none."""
 
-from __future__ import annotations
-
 import json
 import logging
 import re

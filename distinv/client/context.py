@@ -1,7 +1,5 @@
 """The objects that the parts of a client's state machine share."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from random import Random
 

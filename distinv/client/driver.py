@@ -6,8 +6,6 @@ therefore datagrams. In a large burst, the first calls are sent early, so that t
 working.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager

@@ -9,11 +9,9 @@ A list never depends on a follower. The client's current server supplies the pag
 has answered, and any page that the follower fails to supply.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import AsyncExitStack, suppress
-from typing import Self, TypeVar
+from typing import Self
 
 import anyio
 
@@ -29,8 +27,6 @@ from distinv.errors import DistinvError
 from distinv.inventory.protocol.queries import History
 from distinv.model import Cursor, Page
 from distinv.wire.messages import Answer, Query
-
-T = TypeVar("T")
 
 _FOLLOWER_TIMEOUT_US = 2 * SECOND
 """Time after which a follower is given up. It allows for one large command being applied."""
@@ -66,7 +62,7 @@ class FollowerPages:
     async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
         await close_stack(self._stack, error)
 
-    async def read(self, query_after: QueryAfter[T], add: Callable[[Page[T]], None]) -> None:
+    async def read[T](self, query_after: QueryAfter[T], add: Callable[[Page[T]], None]) -> None:
         """Pass each page of a list to `add`."""
         cursor = None
         while True:
@@ -78,7 +74,7 @@ class FollowerPages:
             cursor = page.next
             self._find_followers()  # Lists of a single page are not worth another connection.
 
-    async def _page(self, query_after: QueryAfter[T], cursor: Cursor | None) -> Page[T]:
+    async def _page[T](self, query_after: QueryAfter[T], cursor: Cursor | None) -> Page[T]:
         follower = self._best_follower()
         if follower is not None:
             page = await self._ask(follower, query_after(cursor))
@@ -118,7 +114,7 @@ class FollowerPages:
                 self._followers.append(follower)
                 return
 
-    async def _ask(self, follower: NodeId, prepared: PreparedQuery[T]) -> T | None:
+    async def _ask[T](self, follower: NodeId, prepared: PreparedQuery[T]) -> T | None:
         """Run a query on a follower. Return None if that fails, for whatever reason."""
 
         def request_for(node: NodeId, number: int) -> Query | None:

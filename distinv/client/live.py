@@ -5,8 +5,6 @@ is read page by page, from a follower if possible, and then brought up to date f
 Only then does it replace the old copy, so readers always see a consistent state.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Iterator, Sequence
@@ -366,7 +364,7 @@ class LiveStock(LiveReads, Lifecycle):
                 return
             except (HistoryMismatch, PermissionDenied, VersionMismatch) as error:
                 self._error = error
-            except (Unavailable, WatchCompacted):
+            except Unavailable, WatchCompacted:
                 pass  # The client already logs outages.
             except DistinvError as error:
                 LOGGER.warning("cannot copy the stock, retrying: %s", error)

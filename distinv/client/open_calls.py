@@ -1,7 +1,5 @@
 """Bookkeeping for a client's pending calls: ids, deadlines and completions."""
 
-from __future__ import annotations
-
 from heapq import heapify, heappop, heappush
 from typing import Any, Protocol
 

@@ -5,8 +5,6 @@ Local reads have their own queue. They can be answered without a leader, so they
 requests that need one.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Callable
 

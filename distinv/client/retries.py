@@ -1,7 +1,5 @@
 """Timers for retries, for detecting an unresponsive server, and for probing a new leader."""
 
-from __future__ import annotations
-
 from random import Random
 
 from distinv.config import SECOND, Timing

@@ -11,8 +11,6 @@ Every call ends exactly once, in one of three ways (see "Clients" in `docs/exten
 - With `OutcomeUnknown`, which carries the key to resolve.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from attrs import asdict

@@ -4,8 +4,6 @@ Such a call ends as if its deadline had passed. That gives its error the right c
 whether a command may have been applied. Only the text must be replaced.
 """
 
-from __future__ import annotations
-
 from distinv._util.messages import Message, default_text, set_text, text_of
 from distinv.errors import DistinvError, OutcomeUnknown
 

@@ -14,8 +14,6 @@ Session states: none → opening (on the first command) → open → draining (t
 but commands in flight still await replies) → none.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Callable, Iterator
 

@@ -1,7 +1,5 @@
 """A timeout that calls a function instead of cancelling the work."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import AsyncExitStack
 from typing import Self

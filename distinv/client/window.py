@@ -1,23 +1,17 @@
 """Runs the independent steps of a job concurrently, so that they share their round trips."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable
 from contextvars import ContextVar
-from typing import TypeVar
 
 import anyio
 
 from distinv.api.backend import WINDOW
 
-K = TypeVar("K")
-T = TypeVar("T")
-
 _share: ContextVar[int] = ContextVar("share", default=WINDOW)
 """The part of the window that this task may use, so that nested steps cannot multiply it."""
 
 
-async def run_in_window(
+async def run_in_window[K, T](
     step: Callable[[K], Awaitable[T]], keys: Iterable[K], window: int = WINDOW
 ) -> list[T]:
     """Implement `Backend.run_each` with tasks."""

@@ -7,8 +7,6 @@ promotes only learners that have reported. Invariants:
 2. A saved removal ends only when a later voter set that includes the server is committed.
 """
 
-from __future__ import annotations
-
 from attrs import define
 
 

@@ -15,8 +15,6 @@ As long as the size of the set does not change, a short silence never costs a se
 restarts are harmless.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Measures a store's backlog as time, because one entry can be a single sale or seconds of work."""
 
-from __future__ import annotations
-
 from collections import deque
 from typing import NamedTuple
 

@@ -16,8 +16,6 @@ majority, any majority of promises intersects that majority, and logs are ordere
 (invariant 3).
 """
 
-from __future__ import annotations
-
 from enum import Enum
 from typing import Any
 

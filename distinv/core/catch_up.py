@@ -9,8 +9,6 @@ delivering. The link repairs its own losses or reports a reset, and a second cop
 behind the first.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from attrs import frozen

@@ -13,8 +13,6 @@ a local or remote wall clock therefore changes only that clock's offset, and the
 valid.
 """
 
-from __future__ import annotations
-
 from distinv.core.quorum import VoterSets, majority
 from distinv.entry import NodeId
 

@@ -12,8 +12,6 @@ has told all reachable followers that the entry is committed. When a server leav
 archives its data directory and starts it afresh.
 """
 
-from __future__ import annotations
-
 from distinv.core import joining
 from distinv.core.events import ClusterGone, OtherClusterFound
 from distinv.core.leader import Leader

@@ -5,8 +5,6 @@ A message that promises something is sent only after the promise is safely on di
 6 and 7).
 """
 
-from __future__ import annotations
-
 from collections import deque
 
 from attrs import define

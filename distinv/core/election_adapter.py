@@ -5,8 +5,6 @@ nominations. After a random time without a leader, the core's watchdog starts a 
 independently of these limits, so no plugin can keep a cluster leaderless.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 
 from distinv._util.plugin_results import required_result

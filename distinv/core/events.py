@@ -1,7 +1,5 @@
 """The events that a `Sequencer` handles, and the effects that it returns."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from enum import Enum
 from typing import Literal, TypeAlias

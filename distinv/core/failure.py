@@ -9,8 +9,6 @@ Phillips and Currey, 2017), so that a pause of the local event loop is not mista
 the leader.
 """
 
-from __future__ import annotations
-
 from distinv.config import Timing
 
 _WEIGHT = 8

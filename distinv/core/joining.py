@@ -4,8 +4,6 @@
 decisions, each only after the records that it depends on are durable.
 """
 
-from __future__ import annotations
-
 from distinv.core.bootstrap import BootstrapAction, LogMessage, Persist, SendOffer, SendResponse
 from distinv.core.events import BeaconSeen, Bootstrapped, Send
 from distinv.core.follower import Follower

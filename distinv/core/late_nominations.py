@@ -11,8 +11,6 @@ Invariants:
 2. A plugin is not blamed for a campaign that fails, for a missing quorum or for a false suspicion.
 """
 
-from __future__ import annotations
-
 from collections import deque
 
 from attrs import define

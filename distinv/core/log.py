@@ -3,8 +3,6 @@
 Durability is tracked in `durability.py`, and the commit index in `replica.py`.
 """
 
-from __future__ import annotations
-
 from array import array
 from bisect import bisect_right
 from collections.abc import Iterable

@@ -23,8 +23,6 @@ Invariants:
 Safety does not depend on this module, because the network may delay any message in the same way.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from distinv.core.events import MulticastMessage

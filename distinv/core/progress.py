@@ -1,7 +1,5 @@
 """The leader's view of each follower's progress, and of its own disk."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import Enum
 

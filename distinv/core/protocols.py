@@ -5,8 +5,6 @@ down. Versions are not saved to disk, because they could be out of date after a 
 have been downgraded in the meantime.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Quorums over the active voter sets (invariant 5)."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
 import msgspec
@@ -131,7 +129,7 @@ def has_readable_voters(entries: Iterable[Entry]) -> bool:
         if entry.kind == EntryKind.VOTERS:
             try:
                 decode_voters(entry.payload)
-            except (msgspec.MsgspecError, ValueError, RecursionError):
+            except msgspec.MsgspecError, ValueError, RecursionError:
                 return False
     return True
 

@@ -12,12 +12,10 @@ its numbers again, and must not get the results of the commands that first had t
 All times are log times. Results are opaque bytes.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Iterable
 from enum import Enum
-from typing import TypeAlias, final
+from typing import final
 
 import msgspec
 from attrs import define, field
@@ -68,7 +66,7 @@ class Session:
         self.first += 1
 
 
-Admission: TypeAlias = Session | Skip
+type Admission = Session | Skip
 """Result of `SessionTable.admit`. If it is a `Session`, the caller must apply the command and then
 call `record`.
 """

@@ -4,8 +4,6 @@ This module only decides which candidate gets a promise. The node owns the promi
 makes them durable.
 """
 
-from __future__ import annotations
-
 from distinv.core.events import Send
 from distinv.core.replica import Replica
 from distinv.entry import NO_BALLOT, Ballot, NodeId

@@ -1,7 +1,5 @@
 """The claims of a credential, their encoding, and the text form of a credential."""
 
-from __future__ import annotations
-
 import base64
 import binascii
 import re
@@ -104,7 +102,7 @@ def decode_claims(data: bytes) -> Claims | None:
     """Decode claims, or return None if the data is invalid."""
     try:
         claims: Claims = _claims_decoder.decode(data)
-    except (msgspec.MsgspecError, ValueError, RecursionError):
+    except msgspec.MsgspecError, ValueError, RecursionError:
         return None
     return claims
 
@@ -240,7 +238,7 @@ def _parse_expiry(text: str) -> date | timedelta:
             return timedelta(days=int(text[:-1]))
         at = parse_time(text, DAY_END, zone=UTC)
         return at.date() if len(text) <= 10 else at
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise ConfigError(
             f"invalid expiry {text!r:.60}: expected a date (2027-01-31), a timestamp "
             "(2027-01-31T18:00) or a number of days (90d)"
@@ -284,7 +282,7 @@ def read_credential(content: bytes, where: str) -> Credential:
         if crc32(body).to_bytes(4, "big") == checksum:
             credential: Credential = _credential_decoder.decode(body)
             return credential
-    except (binascii.Error, msgspec.MsgspecError, ValueError):
+    except binascii.Error, msgspec.MsgspecError, ValueError:
         pass
     raise ConfigError(
         f"the credential in {where} is damaged: copy the file again, or create a new one with "

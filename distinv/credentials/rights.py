@@ -1,7 +1,5 @@
 """The rights that a credential can grant."""
 
-from __future__ import annotations
-
 RIGHTS: dict[str, str] = {
     "read": "view stock, items, reservations and the history",
     "sell": "ship, purchase and reserve",

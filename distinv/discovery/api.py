@@ -11,8 +11,6 @@ A discovery that receives announcements on a socket of its own sets the attribut
 "udp". Servers and clients then refuse to start with a transport that uses another medium.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Protocol, runtime_checkable
 

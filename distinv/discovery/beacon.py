@@ -9,8 +9,6 @@ other than Linux lack that address, and use the ports of `local_ports` instead. 
 If the network is down or rejects these datagrams, discovery finds no peers but raises no error.
 """
 
-from __future__ import annotations
-
 import errno
 import socket
 import sys

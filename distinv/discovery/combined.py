@@ -1,7 +1,5 @@
 """The discovery that a server or client uses: its plugin, together with its list of servers."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 import anyio

@@ -1,7 +1,5 @@
 """The default server addresses, which come from an environment variable."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable
 

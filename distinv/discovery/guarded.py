@@ -4,8 +4,6 @@ Exceptions from the plugin are logged with their traceback, at a limited rate. T
 targets remain in use, and the failed call is retried.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Sequence
 from typing import Any

@@ -6,8 +6,6 @@ address also sends to the site-local group, so that its peers learn an address t
 clients on other links.
 """
 
-from __future__ import annotations
-
 import socket
 
 from distinv._util.hosts import is_link_local

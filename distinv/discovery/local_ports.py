@@ -7,8 +7,6 @@ network. IPv6 has no loopback broadcast on any system, so a server bound to ::1 
 there.
 """
 
-from __future__ import annotations
-
 import errno
 import socket
 

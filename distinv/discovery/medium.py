@@ -4,8 +4,6 @@ Announcements leave through the transport. A discovery that receives them on a s
 hears nothing if the transport uses another medium, and each server would form its own cluster.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 from contextlib import suppress

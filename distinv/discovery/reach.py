@@ -4,8 +4,6 @@ The machine can lose the address that a socket is bound to, for example after a 
 socket reports no error, but it carries no traffic until the address comes back.
 """
 
-from __future__ import annotations
-
 import logging
 
 import anyio

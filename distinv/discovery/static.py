@@ -4,8 +4,6 @@ Servers receive announcements on their own ports, so there is nothing to listen 
 resolved again during discovery, so a server that changes its address is still found.
 """
 
-from __future__ import annotations
-
 import logging
 import re
 from collections.abc import Callable, Sequence

@@ -13,8 +13,6 @@ own messages for the debug log and for diagrams. `name_of` returns the name of a
 method must not change any state. If it is missing or fails, the log shows the bytes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from random import Random
 from typing import Protocol, TypeAlias

@@ -6,8 +6,6 @@ candidates compete. Each unsuccessful round therefore doubles the timeout, up to
 jitter keeps servers that started together from restarting together.
 """
 
-from __future__ import annotations
-
 from random import Random
 
 from distinv.config import Timing

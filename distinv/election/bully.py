@@ -35,8 +35,6 @@ any       a leader is elected, or no longer a voter             IDLE
 ```
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from enum import Enum
 from typing import Annotated, TypeAlias

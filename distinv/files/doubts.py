@@ -3,8 +3,6 @@
 The records are entries of `Layout.decided` and `Layout.guessed`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from attrs import evolve

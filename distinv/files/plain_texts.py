@@ -4,19 +4,16 @@ Serializers such as msgspec, `yaml.safe_dump` and xmlrpc reject subclasses of `s
 methods never return a `Message`. Only distinv's web server opts out, to format the texts itself.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 import attrs
 
 from distinv._util.messages import Message, set_text
 from distinv.errors import AnswerNeeded, DistinvError
 
-_Report = TypeVar("_Report")
 _KEEPS_MESSAGES = ContextVar("keeps_messages", default=False)
 
 
@@ -30,7 +27,7 @@ def keeping_messages() -> Iterator[None]:
         _KEEPS_MESSAGES.reset(token)
 
 
-async def with_plain_texts(work: Awaitable[_Report]) -> _Report:
+async def with_plain_texts[Report](work: Awaitable[Report]) -> Report:
     """Return the report of `work`, or raise its error, with every message as a plain `str`."""
     if _KEEPS_MESSAGES.get():
         return await work
@@ -41,7 +38,7 @@ async def with_plain_texts(work: Awaitable[_Report]) -> _Report:
         if isinstance(error, AnswerNeeded):
             error.questions = _plain(error.questions)
         raise
-    return cast(_Report, _plain(report))
+    return cast(Report, _plain(report))
 
 
 def _plain(value: Any) -> Any:

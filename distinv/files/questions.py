@@ -4,8 +4,6 @@ The importer states only the cause, and lists the answers as data. Each interfac
 answers in its own terms, with its `Spelling`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, TypeAlias
 

@@ -1,7 +1,5 @@
 """The words by which messages refer to the roles of columns."""
 
-from __future__ import annotations
-
 from distinv._util.messages import Message, term
 
 _NAMES = {

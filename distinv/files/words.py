@@ -1,7 +1,5 @@
 """Find the words of `suggesting/words.toml` in headings and cells."""
 
-from __future__ import annotations
-
 import re
 import tomllib
 import unicodedata

@@ -4,8 +4,6 @@ The methods are wrapped after their definition. A parameter for surplus argument
 editors, and type checkers would demand it of every subclass.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import wraps
 from inspect import iscoroutinefunction, isfunction

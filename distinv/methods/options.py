@@ -7,8 +7,6 @@ The builder validates the values. The parameters follow the order of `CommandOpt
 `ReadOptions`, which tools/generate_methods.py checks.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 

@@ -4,8 +4,6 @@ The link already delivers each sender's messages in order and without gaps, so t
 no state and no timers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from distinv.entry import NodeId

@@ -7,8 +7,6 @@ link unchanged. A peer that runs another strategy therefore still understands th
 big-endian. Frame kinds are append-only.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from struct import Struct
 from typing import NamedTuple

@@ -12,8 +12,6 @@ links. The sender learns which segments have arrived from the acknowledgements o
 the core needs anyway.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from distinv.entry import NodeId

@@ -6,8 +6,6 @@ segment, the sender retransmits it to the whole group, which saves any other ser
 it.
 """
 
-from __future__ import annotations
-
 from random import Random
 
 from distinv._util.reordering import Reordering

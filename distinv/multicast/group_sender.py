@@ -17,8 +17,6 @@ the remaining members. The former member still receives the datagrams of the new
 them.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Sequence
 

@@ -4,8 +4,6 @@ An attempt counts as abandoned when two consecutive scans find it open. The scan
 least as long as an attempt's time limit, so an order that could still succeed is never aborted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from random import uniform
@@ -88,7 +86,7 @@ class AbandonedOrders:
             return  # Only the partition of the primary reservation can decide the order.
         try:
             sold = await finish_reachable(self._new_requests(), attempt, down)
-        except (Unavailable, OutcomeUnknown, PermissionDenied):
+        except Unavailable, OutcomeUnknown, PermissionDenied:
             # Leave the order to the next scan, or to a client that has the right to sell at its
             # location.
             return

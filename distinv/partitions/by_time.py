@@ -5,14 +5,12 @@ the partitions' clocks differ, every row is listed exactly once, and rows from t
 stay in order.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Mapping
 from datetime import datetime
 from heapq import merge
 from itertools import islice
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 from msgspec.structs import replace
@@ -28,12 +26,10 @@ from distinv.partitions.requests import PartitionRequests, gather
 from distinv.partitions.results import NO_SEQ
 from distinv.partitions.routing import global_id
 
-T = TypeVar("T")
-
 _decode = msgspec.json.Decoder(dict[int, int | tuple[int, int] | None]).decode
 
 
-async def page_by_time(
+async def page_by_time[T](
     requests: PartitionRequests,
     numbers: Collection[int],
     query_after: QueryAfter[T],
@@ -115,7 +111,7 @@ def _cursors(after: Cursor | None, numbers: Collection[int]) -> dict[int, Cursor
         return dict.fromkeys(numbers)
     try:
         cursors = _decode(after) if isinstance(after, str) else {}
-    except (msgspec.MsgspecError, ValueError):
+    except msgspec.MsgspecError, ValueError:
         cursors = {}
     if not cursors or any(number not in numbers for number in cursors):
         raise InvalidRequest(

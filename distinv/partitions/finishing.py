@@ -19,8 +19,6 @@ failure detection. A caller that resumes too late finds that its primary has end
 to fulfill the primary is rejected.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Awaitable, Callable
 from contextlib import suppress

@@ -10,8 +10,6 @@ every partition, and the second marks the records as complete. A complete record
 every partition once had a record, so any partition that is now empty has lost its data.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress

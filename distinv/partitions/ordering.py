@@ -9,8 +9,6 @@ key, each step uses a session key like any other command. Session keys do not co
 on idempotency keys.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import partial

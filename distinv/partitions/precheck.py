@@ -1,7 +1,5 @@
 """Use queries to predict whether a partition would reject its share of a command."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import partial
 

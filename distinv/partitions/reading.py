@@ -1,7 +1,5 @@
 """Route a query to its SKU's partition, or send it to all partitions and merge the results."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from operator import attrgetter

@@ -1,9 +1,7 @@
 """Send the requests of one call to the partitions, in parallel and with a shared deadline."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 import anyio
 from attrs import evolve, frozen
@@ -19,8 +17,6 @@ from distinv.inventory.protocol.outcomes import Accepted
 from distinv.inventory.protocol.queries import Query
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import Cursor, Page, Read
-
-T = TypeVar("T")
 
 
 @frozen
@@ -47,19 +43,19 @@ class PartitionRequests:
         """Return a copy whose deadline is `seconds` from now."""
         return evolve(self, deadline_s=anyio.current_time() + seconds)
 
-    async def call(self, number: int, call: Call[T]) -> T:
+    async def call[T](self, number: int, call: Call[T]) -> T:
         return await self.clients[number - 1].send(call, self.time_left_s())
 
     async def send(self, number: int, *operations: Operation, key: str | None = None) -> Accepted:
         return await self.call(number, calls.together(operations, key))
 
-    async def query(self, number: int, prepared: PreparedQuery[T]) -> T:
+    async def query[T](self, number: int, prepared: PreparedQuery[T]) -> T:
         options = ReadOptions(read=self.read, timeout=self.time_left_s())
         return await self.clients[number - 1].query(
             PreparedQuery(prepared.query, prepared.read, options)
         )
 
-    def pages(
+    def pages[T](
         self, number: int, build: Callable[..., PreparedQuery[Page[T]]], after: Cursor | None = None
     ) -> paging.AsyncStream[Page[T]]:
         """Iterate over a list in one partition. `build` must accept `after` and `limit`."""
@@ -91,7 +87,7 @@ class PartitionRequests:
         return uses, errors
 
 
-async def try_each(
+async def try_each[T](
     numbers: Iterable[int], work: Callable[[int], Awaitable[T]]
 ) -> tuple[dict[int, T], dict[int, DistinvError]]:
     """Run `work` to completion for all partitions in parallel, and return the values and errors."""
@@ -114,7 +110,7 @@ async def try_each(
     return dict(sorted(values.items())), dict(sorted(errors.items()))
 
 
-async def gather(numbers: Iterable[int], work: Callable[[int], Awaitable[T]]) -> dict[int, T]:
+async def gather[T](numbers: Iterable[int], work: Callable[[int], Awaitable[T]]) -> dict[int, T]:
     """Like `try_each`, but raise the error of the lowest partition that failed."""
     values, errors = await try_each(numbers, work)
     raise_first(errors)

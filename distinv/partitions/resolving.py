@@ -1,7 +1,5 @@
 """Look up the outcome of a command, whichever partitions it was sent to."""
 
-from __future__ import annotations
-
 import re
 
 from attrs import evolve

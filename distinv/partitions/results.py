@@ -1,7 +1,5 @@
 """Combine the outcomes or errors of several partitions. This module does no I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 
 from msgspec.structs import replace

@@ -10,8 +10,6 @@ Once they have all accepted, the last partition receives its part with the calle
 caller's key is therefore recorded if and only if the whole command was applied.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from functools import partial
 from hashlib import blake2b

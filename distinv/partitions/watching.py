@@ -4,8 +4,6 @@ Changes are ordered within a partition, but not across partitions. The merged to
 partitions' tokens joined by `_`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 
 import anyio

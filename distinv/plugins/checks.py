@@ -7,8 +7,6 @@ A shared log has many callers, so a proxy also checks its results for None. For 
 caller does that.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable, Iterator
 from contextlib import suppress

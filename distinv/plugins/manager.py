@@ -13,7 +13,7 @@ import sys
 from collections.abc import Iterable, Mapping
 from functools import cache, lru_cache
 from types import ModuleType
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import TYPE_CHECKING, Any, cast
 
 import pluggy
 from attrs import evolve, frozen
@@ -48,8 +48,6 @@ _HOOKS = {
     "observer": "distinv_observers",
 }
 _NAME = re.compile(r"[a-z0-9][a-z0-9_-]{0,31}")
-
-_Factory = TypeVar("_Factory")
 
 
 @frozen
@@ -220,7 +218,7 @@ class Plugins:
             for name in self.names(kind)
         )
 
-    def _choose(self, kind: str, choice: str | _Factory) -> _Factory:
+    def _choose[Factory](self, kind: str, choice: str | Factory) -> Factory:
         if not isinstance(choice, str):
             return choice
         found = self._factories(kind)
@@ -230,9 +228,9 @@ class Plugins:
             # The names of a plugin that cannot be loaded are unknown, so any may be the cause.
             self.report_load_errors()
             raise PluginError(". Note: ".join([text, *self._problems]))
-        return cast("_Factory", found[choice].factory)
+        return cast("Factory", found[choice].factory)
 
-    def _choose_with_argument(self, kind: str, choice: str | _Factory) -> _Factory:
+    def _choose_with_argument[Factory](self, kind: str, choice: str | Factory) -> Factory:
         if not isinstance(choice, str) or ":" not in choice:
             return self._choose(kind, choice)
         name, _, argument = choice.partition(":")
@@ -241,7 +239,7 @@ class Plugins:
         async def open_with_argument(context: Any) -> Any:
             return await factory(evolve(context, argument=argument))
 
-        return cast("_Factory", open_with_argument)
+        return cast("Factory", open_with_argument)
 
     def _register_installed(self, given: tuple[object, ...]) -> None:
         """Register the entry points. A broken plugin stays unregistered, so passing it fails."""

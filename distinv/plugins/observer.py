@@ -6,8 +6,6 @@ stall the server. If an observer raises an exception, the error is logged and th
 called again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Protocol
 

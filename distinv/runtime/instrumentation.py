@@ -1,7 +1,5 @@
 """Instrumentation of a running server, which produces the events in `distinv.runtime.observers`."""
 
-from __future__ import annotations
-
 import shutil
 from collections import deque
 from collections.abc import Callable, Sequence

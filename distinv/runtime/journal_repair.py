@@ -11,8 +11,6 @@ A relay makes no promises, and can read lost entries from its shared log again. 
 continues with the entries that it still has.
 """
 
-from __future__ import annotations
-
 from contextlib import closing
 from pathlib import Path
 
@@ -75,7 +73,7 @@ def can_repair_journal(data_dir: Path, limits: Limits) -> bool:
     try:
         store_end = _durable_store_end(data_dir, limits)
         return _proved_contents(_read_remains(Journal(data_dir)), store_end) is not None
-    except (OSError, StorageError):
+    except OSError, StorageError:
         return False
 
 

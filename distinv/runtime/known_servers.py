@@ -4,8 +4,6 @@ The records show that a cluster exists, even while all its servers are stopped. 
 key reach only their own machine, so they need no other evidence before they found a cluster.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import tempfile

@@ -1,7 +1,5 @@
 """Send signs of life whenever the store reports work in a turn that has become long."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from distinv.inventory.apply.machine import StateMachine

@@ -9,8 +9,6 @@ Each check is a task of the server loop, and reads its files in a worker thread:
 - A store that was set aside may hold commands that the cluster lacks (`uncompared_stores.py`).
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from functools import partial
 from pathlib import Path

@@ -4,8 +4,6 @@ They are opened at startup. After a dissolution or a rollback, the old data is a
 opened again, uninitialized.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Mapping

@@ -8,8 +8,6 @@ The file `outvoted` exists from the moment when a majority contradicts the store
 replacement. `kept_stores.py` keeps the stores that were replaced.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from contextlib import closing, suppress
@@ -227,7 +225,7 @@ def _is_missing(store: Path) -> bool:
     """Tell a missing file from a read error, which `Path.exists` hides since Python 3.14."""
     try:
         store.stat()
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return True
     return False
 
@@ -322,7 +320,7 @@ class FileSnapshots:
         try:
             head = _head_decoder.decode(self._head.read_bytes())
             return head, min(self._incoming.stat().st_size, head.size_bytes)
-        except (OSError, msgspec.MsgspecError, ValueError):
+        except OSError, msgspec.MsgspecError, ValueError:
             return None  # There is no transfer that can be resumed.
 
     def begin(self, head: SnapshotHead) -> None:
@@ -384,7 +382,7 @@ class FileSnapshots:
     def installed(self) -> SnapshotHead | None:
         try:
             return _head_decoder.decode(self._head.read_bytes())
-        except (OSError, msgspec.MsgspecError, ValueError):
+        except OSError, msgspec.MsgspecError, ValueError:
             return None
 
     def discard(self) -> None:

@@ -5,8 +5,6 @@ In the thread, writes submitted during a sync share the next sync (group commit)
 results through a callback, and `CommitSignal` then wakes the loop.
 """
 
-from __future__ import annotations
-
 import socket
 import threading
 from collections import deque

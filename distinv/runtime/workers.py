@@ -4,11 +4,9 @@ A *job* is work that uses the store's file or the data directory. Neither may be
 job is scheduled or running, so jobs are counted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import closing
-from typing import Any, TypeVar
+from typing import Any
 
 import anyio
 import anyio.lowlevel
@@ -19,8 +17,6 @@ from distinv._util.steps import Steps
 from distinv.config import SECOND
 from distinv.server.background_jobs import BackgroundJob
 from distinv.server.engine import Engine
-
-T = TypeVar("T")
 
 SLICE_MIN_US = 4_000
 SLICE_MAX_US = 15_000
@@ -53,7 +49,7 @@ class Workers:
         """Makes jobs take turns, so that several delay a sale no longer than one does."""
         self._slice_ended_at = 0
 
-    async def run(self, work: Callable[[], T], *, abandon: bool = False) -> T:
+    async def run[T](self, work: Callable[[], T], *, abandon: bool = False) -> T:
         """Run blocking work. With `abandon`, a cancellation does not wait for it to finish.
 
         Abandoned work outlives the lock of the data directory. It must use its own connections and
@@ -87,7 +83,7 @@ class Workers:
             self._slice_ended_at = monotonic_us()
             return has_more
 
-    async def run_as_job(self, work: Callable[[], T], *, abandon: bool = False) -> T:
+    async def run_as_job[T](self, work: Callable[[], T], *, abandon: bool = False) -> T:
         """Run blocking work during which the data directory must stay as it is."""
         self.jobs += 1
         try:

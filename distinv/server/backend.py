@@ -1,7 +1,5 @@
 """The server components that depend on where the log is kept, chosen once per engine."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from attrs import frozen

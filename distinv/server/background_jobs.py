@@ -4,8 +4,6 @@ A running job never touches the engine. Only one job of each kind runs at a time
 arrive in the meantime share the next run, which sees everything applied before it started.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from itertools import islice
 from typing import Any, NamedTuple, TypeAlias

@@ -1,7 +1,5 @@
 """Execute the node's effects by sending messages or calling other components."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, cast
 

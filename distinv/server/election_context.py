@@ -1,7 +1,5 @@
 """The context that a server passes to an election factory."""
 
-from __future__ import annotations
-
 from random import Random
 
 from distinv.config import Timing

@@ -8,8 +8,6 @@ carries the time of its step, by which the logs of the servers on one machine ca
 lines also count the messages, so that nobody has to parse their text.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -9,8 +9,6 @@ Invariants:
 4. They end after `Timing.link_idle_us`, so an endless loop causes an election too.
 """
 
-from __future__ import annotations
-
 from heapq import nlargest
 
 from distinv.core.events import Send

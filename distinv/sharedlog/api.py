@@ -21,8 +21,6 @@ which case the server retries it. A log should therefore connect on demand and s
 internally. ConfigError stops the server. Error messages must never contain a password.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from typing import NamedTuple, Protocol, TypeAlias
 

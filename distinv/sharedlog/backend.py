@@ -4,8 +4,6 @@ On a shared log, a server's store may lack commands that other servers have alre
 These components therefore catch up with the log before they read the store (a read barrier).
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from distinv.credentials import Claims

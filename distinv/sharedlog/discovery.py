@@ -4,8 +4,6 @@ This discovery requires read access to the log. A client without that access nee
 one server, from which it learns the others.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Sequence
 

@@ -1,7 +1,5 @@
 """Requests from a relay to its log, and the resulting events. `worker.py` executes the requests."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from distinv.core.events import LogEvent, LogRequest

@@ -1,9 +1,7 @@
 """Connect to one of several hosts, some of which may be unresponsive."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Generic, Protocol, TypeVar
+from typing import Protocol
 
 import anyio
 
@@ -20,11 +18,7 @@ class _Closable(Protocol):
     def close(self) -> None: ...
 
 
-Host = TypeVar("Host")
-Connection = TypeVar("Connection", bound=_Closable)
-
-
-class Hosts(Generic[Host]):
+class Hosts[Host]:
     """The hosts of one service. The host that most recently connected is tried first."""
 
     def __init__(self, hosts: Sequence[Host]) -> None:
@@ -40,7 +34,7 @@ class Hosts(Generic[Host]):
         if host in self._addresses:
             self._addresses[host].try_last(address)
 
-    async def connect_by_name(
+    async def connect_by_name[Connection: _Closable](
         self, host: Host, name: str, connect: Callable[[str], Awaitable[Connection]]
     ) -> Connection:
         """Resolve `name`, and connect to one of its current addresses as `connect` does."""
@@ -56,7 +50,9 @@ class Hosts(Generic[Host]):
         addresses._hosts = [each for each in found if each not in known] + known
         return await addresses.connect(connect)
 
-    async def connect(self, connect: Callable[[Host], Awaitable[Connection]]) -> Connection:
+    async def connect[Connection: _Closable](
+        self, connect: Callable[[Host], Awaitable[Connection]]
+    ) -> Connection:
         """Return the first connection that succeeds.
 
         If all hosts fail, raises the first ConfigError, or else LogUnavailable.

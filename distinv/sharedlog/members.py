@@ -1,7 +1,5 @@
 """Track the other servers on a shared log from the records that they write. Times are log times."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from distinv.config import Limits, Timing

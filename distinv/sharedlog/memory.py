@@ -1,7 +1,5 @@
 """An in-memory shared log for tests and the simulator."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Sequence
 

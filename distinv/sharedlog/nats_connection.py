@@ -1,7 +1,5 @@
 """A single asyncio connection to one NATS server. It never reconnects."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 import ssl
@@ -307,7 +305,7 @@ class Connection:
         """Subscribe to a subject, and return a function that unsubscribes."""
         try:
             subscription = await self._client.subscribe(subject, cb=receive)
-        except (DriverError, OSError):
+        except DriverError, OSError:
             self.close()
             raise self.error() from None
 

@@ -5,8 +5,6 @@ subject, so that subject identifies real records. Any client can forge a status 
 messages are treated only as hints.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 import secrets

@@ -1,7 +1,5 @@
 """Read the settings of a NATS log from its URL and the environment."""
 
-from __future__ import annotations
-
 import os
 import re
 import ssl

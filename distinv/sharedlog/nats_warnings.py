@@ -1,7 +1,5 @@
 """Detect NATS JetStream settings that could lose acknowledged records."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Iterator, Sequence
@@ -111,5 +109,5 @@ async def _ask(monitor: str) -> _Node | None:
 
     try:
         return await asyncio.wait_for(asyncio.to_thread(fetch), _MONITOR_S)
-    except (OSError, HTTPException, ValueError, LookupError, TypeError, AttributeError):
+    except OSError, HTTPException, ValueError, LookupError, TypeError, AttributeError:
         return None

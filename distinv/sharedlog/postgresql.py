@@ -22,8 +22,6 @@ disconnects. Every write therefore takes one of two locks per log, so that at mo
 and the others time out.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager, closing

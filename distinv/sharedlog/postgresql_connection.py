@@ -5,8 +5,6 @@ request interrupts a commit's wait for a standby, leaving the transaction commit
 primary. This implementation never sends cancel requests, and it also works under trio.
 """
 
-from __future__ import annotations
-
 import re
 import secrets
 from collections import deque

@@ -1,7 +1,5 @@
 """The tables of the PostgreSQL log, and the migrations that create them."""
 
-from __future__ import annotations
-
 import logging
 
 from distinv.errors import ConfigError

@@ -1,7 +1,5 @@
 """Detect PostgreSQL settings that could lose acknowledged records."""
 
-from __future__ import annotations
-
 from distinv.sharedlog.api import LossRisk
 from distinv.sharedlog.postgresql_connection import Connection
 

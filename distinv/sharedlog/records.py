@@ -4,8 +4,6 @@ Every server derives the same entry from a record, using only the record and the
 These formats are persistent, so new fields must be added at the end and have a default.
 """
 
-from __future__ import annotations
-
 from typing import Annotated
 from zlib import crc32
 

@@ -4,8 +4,6 @@ Invariant: the header of a log is written only if the service reports no `LossRi
 accepts the risk. A risk never stops a server on an existing log, which only reports it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from distinv.errors import ConfigError

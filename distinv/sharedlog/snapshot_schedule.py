@@ -4,8 +4,6 @@ A snapshot bounds the size of the log, but it costs a copy of the whole store, a
 records that another relay may still need (rule 8 in `relay.py`). This module does no I/O.
 """
 
-from __future__ import annotations
-
 from random import Random
 
 from distinv.config import Limits, Timing

@@ -3,8 +3,6 @@
 A snapshot is removed only after a newer one is complete, so the latest head always has its chunks.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 
@@ -110,7 +108,7 @@ async def latest(log: SharedLog, cluster_id: int) -> SnapshotHead | None:
         raise LogUnavailable("the log's snapshot is being replaced")
     try:
         return _decode_head(data)
-    except (msgspec.MsgspecError, ValueError, RecursionError):
+    except msgspec.MsgspecError, ValueError, RecursionError:
         return None  # Servers that do not need this snapshot keep running and save a new one.
 
 

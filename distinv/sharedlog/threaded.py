@@ -1,21 +1,17 @@
 """Use an asyncio-only log from trio, by running it in a thread with its own event loop."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Callable, Coroutine, Sequence
 from concurrent.futures import Future
 from contextlib import suppress
 from contextvars import Context
-from typing import Any, TypeVar
+from typing import Any
 
 import trio
 
 from distinv.errors import LogUnavailable
 from distinv.sharedlog.api import Deliver, LogRecord, SharedLog
-
-T = TypeVar("T")
 
 
 class ThreadedLog:
@@ -89,7 +85,7 @@ class ThreadedLog:
             runner.run(self._stop.wait())
             runner.run(self._log.aclose())
 
-    async def _call(self, call: Coroutine[Any, Any, T]) -> T:
+    async def _call[T](self, call: Coroutine[Any, Any, T]) -> T:
         done = trio.Event()
         future = self._start(call, done.set)
         try:
@@ -98,7 +94,7 @@ class ThreadedLog:
         finally:
             future.cancel()
 
-    def _start(self, call: Coroutine[Any, Any, T], on_done: Callable[[], None]) -> Future[T]:
+    def _start[T](self, call: Coroutine[Any, Any, T], on_done: Callable[[], None]) -> Future[T]:
         if self._closed:
             call.close()
             raise LogUnavailable("the log is closed")
@@ -112,7 +108,7 @@ class ThreadedLog:
             self._token.run_sync_soon(function)
 
 
-def _result(future: Future[T]) -> T:
+def _result[T](future: Future[T]) -> T:
     if future.cancelled():
         raise LogUnavailable("the log is closed")
     return future.result()

@@ -3,8 +3,6 @@
 A URL may contain a password, so it is never shown.
 """
 
-from __future__ import annotations
-
 import re
 
 from attrs import evolve, frozen

@@ -4,12 +4,10 @@ The worker awaits only the log and its `WorkerHost`, so it needs no event loop. 
 the same coroutines in virtual time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import closing, suppress
 from functools import partial
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from distinv.core.events import LogEvent, LogRequest
 from distinv.core.sequencer import Sequencer
@@ -21,8 +19,6 @@ from distinv.sharedlog import events, records, snapshots
 from distinv.sharedlog.api import VALUE_BYTES_MAX, LogRecord, SharedLog, ValueTooLarge
 from distinv.sharedlog.relay import Relay
 from distinv.sharedlog.risks import check_safe_to_create
-
-T = TypeVar("T")
 
 _TAIL_RECORDS = 256
 """Number of records to read from the end of the log when looking for a report of data loss.
@@ -290,7 +286,7 @@ class LogWorker:
         await snapshots.remove_earlier(log, head)
         return events.SnapshotSaved(head)
 
-    async def _retry(self, call: Callable[[], Awaitable[T]]) -> T:
+    async def _retry[T](self, call: Callable[[], Awaitable[T]]) -> T:
         """Retry `call` until it succeeds, so that a half-uploaded snapshot is never abandoned."""
         while True:
             with suppress(LogUnavailable):

@@ -1,7 +1,5 @@
 """Storage errors. Each message names the file and the problem, and a fatal one the remedy."""
 
-from __future__ import annotations
-
 import errno
 from pathlib import Path
 

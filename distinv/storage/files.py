@@ -3,8 +3,6 @@
 The methods raise only OSError. They never retry, because a failed sync must stay failed.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 from contextlib import suppress
@@ -121,7 +119,7 @@ class Files:
         """Return the inode and device of a path or descriptor, or None if there is no such file."""
         try:
             found = os.stat(file)
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return None
         return found.st_ino, found.st_dev
 

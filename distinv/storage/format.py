@@ -37,8 +37,6 @@ complete write.
 No journal can detect that the disk lost its very last write after reporting it as durable.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 import struct

@@ -1,7 +1,5 @@
 """Split a segment that may be damaged into its complete writes and the remains of the others."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path

@@ -3,8 +3,6 @@
 The index uses twenty bytes per entry. It is not thread-safe; the journal locks around it.
 """
 
-from __future__ import annotations
-
 import struct
 from array import array
 from collections.abc import Callable, Sequence

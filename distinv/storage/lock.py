@@ -1,7 +1,5 @@
 """File locking that ensures that only one server uses a data directory."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager

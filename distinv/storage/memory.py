@@ -5,8 +5,6 @@ the other. Records are immutable and therefore need no defensive copies. The sto
 deterministic and not thread-safe.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Sequence
 from typing import ClassVar

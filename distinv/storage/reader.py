@@ -4,8 +4,6 @@ Any thread may read, even during a commit, because commits never modify existing
 opens and closes its own files, so that deleting a segment frees its disk space.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator, Sequence
 from pathlib import Path

@@ -5,8 +5,6 @@ every record repeats the promised ballot, and an entry's hash covers the whole l
 gap at the very end leaves the server's promise and the end of its log unknown.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from attrs import define, field

@@ -7,8 +7,6 @@ oldest segment, the scan starts again from the next one. A final check makes sur
 segments held no entries that are still needed.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import NamedTuple
 

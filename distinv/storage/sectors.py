@@ -1,7 +1,5 @@
 """Read a segment that may be damaged, and separate its usable sectors from the lost ones."""
 
-from __future__ import annotations
-
 import os
 from functools import cache
 from pathlib import Path

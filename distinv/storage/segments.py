@@ -1,7 +1,5 @@
 """Naming, preallocation, scrubbing and removal of segment files."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterable
@@ -61,7 +59,7 @@ def is_unchanged(files: Files, path: Path, written: Written) -> bool:
     """Return whether the disk still has the written part of a segment. Raises OSError."""
     try:
         return Written.of(files.read_from_disk(path, written.size_bytes)) == written
-    except (FileNotFoundError, Unreadable):
+    except FileNotFoundError, Unreadable:
         return False
 
 

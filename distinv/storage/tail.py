@@ -4,8 +4,6 @@ Unlike `scan`, this needs only the entries that it returns, and verifies only th
 Damage elsewhere is ignored once a later record shows where the log ended after it.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from attrs import define, field, frozen

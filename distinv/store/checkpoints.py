@@ -13,8 +13,6 @@ Invariants:
 4. No thread is still starting when the interpreter shuts down. Early releases of Python 3.11 crash.
 """
 
-from __future__ import annotations
-
 import _thread
 import atexit
 import os

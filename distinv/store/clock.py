@@ -4,8 +4,6 @@ Log time never decreases. If the wall clock is set back, log time keeps advancin
 slower rate until the wall clock catches up (see `core/clocks.py`).
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 

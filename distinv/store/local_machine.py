@@ -1,7 +1,5 @@
 """The state machine of an `InventoryStore`."""
 
-from __future__ import annotations
-
 from functools import cache
 from pathlib import Path
 

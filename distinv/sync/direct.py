@@ -9,11 +9,8 @@ A call takes one of three paths, with the same result:
 The methods are `async` only to fit `Route`. They block, and never suspend.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from functools import partial
-from typing import TypeVar
 
 from attrs import frozen
 
@@ -28,7 +25,6 @@ from distinv.client.loop_thread import LoopThread
 from distinv.client.open_calls import Completion
 from distinv.errors import ConfigError
 
-T = TypeVar("T")
 _NOT_SENT = ConfigError("the call was not sent")
 """Ends an attempt without putting its key in doubt. No caller sees this error."""
 
@@ -40,7 +36,7 @@ class DirectCalls:
     backend: ClientBackend
     loop: LoopThread
 
-    async def exchange(self, call: Call[T], timeout: Timeout, trace: bytes = b"") -> T:
+    async def exchange[T](self, call: Call[T], timeout: Timeout, trace: bytes = b"") -> T:
         """Send a command and return its result, on this thread if the session is free."""
         backend = self.backend
         lender = self._free_lender()
@@ -69,7 +65,7 @@ class DirectCalls:
         except ConfigError as error:  # The client was closed before it could find out.
             raise still_unknown(attempt.key, error) from error
 
-    async def query(self, prepared: PreparedQuery[T]) -> T:
+    async def query[T](self, prepared: PreparedQuery[T]) -> T:
         """Run a query and return its result, on this thread if the session is free."""
         lender = self._free_lender()
         if lender is not None:

@@ -1,10 +1,8 @@
 """The blocking client of an inventory that is partitioned across several clusters."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from distinv._util.wrong_with import refuses
 from distinv.api.backend import Backend, Export, backend_of
@@ -14,8 +12,6 @@ from distinv.model import Change, Cursor, ExportReport, Line, Lines, Page, Progr
 from distinv.partitions import client as partitioned
 from distinv.sync.client import InventoryClient, ThreadBackend, Threaded, borrow, with_anchored_key
 from distinv.sync.partition_methods import PartitionMethods
-
-T = TypeVar("T")
 
 
 class _PartitionedThreadBackend(ThreadBackend[partitioned.PartitionedClient]):
@@ -43,7 +39,7 @@ class _PartitionedThreadBackend(ThreadBackend[partitioned.PartitionedClient]):
             self._clusters[client] = backend_of(self.borrow(client))
         return self._clusters[client]
 
-    async def query_page(
+    async def query_page[T](
         self, query_after: QueryAfter[T], after: Cursor | None, ends: Ends | None = None
     ) -> Page[T]:
         return self.call(lambda client: backend_of(client).query_page(query_after, after, ends))

@@ -1,7 +1,5 @@
 """`Till` for the blocking client and the store, which books in a background thread."""
 
-from __future__ import annotations
-
 import os
 import weakref
 from collections.abc import Callable

@@ -9,8 +9,6 @@ Requests are served by threads from the latest `Tick`. They never wait for the s
 so they can report that it hangs.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Iterator, Mapping, Sequence

@@ -9,8 +9,6 @@ servers trace only those commands. A server creates its spans afterwards, from t
 observer events.
 """
 
-from __future__ import annotations
-
 import time
 from collections import deque
 from collections.abc import Iterator, Mapping, Sequence

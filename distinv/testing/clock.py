@@ -5,8 +5,6 @@ only the loop's clock were virtual, the clocks would disagree. `loop_time` there
 system clocks to follow the loop's clock.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from types import ModuleType

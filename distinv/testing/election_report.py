@@ -1,7 +1,5 @@
 """The cost of one election, added up from the servers' traces (`server/election_trace.py`)."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from attrs import frozen

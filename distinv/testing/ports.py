@@ -5,8 +5,6 @@ pick the same port. To prevent this, the module binds a UDP port outside their r
 The lock works across processes, and the kernel releases it when the process exits.
 """
 
-from __future__ import annotations
-
 import secrets
 import socket
 from collections.abc import Sequence

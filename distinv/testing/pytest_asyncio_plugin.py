@@ -1,7 +1,5 @@
 """A variant of the `distinv_cluster` fixture that supports both anyio and pytest-asyncio."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from importlib import import_module
 

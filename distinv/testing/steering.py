@@ -17,8 +17,6 @@ own::
 A change takes effect within 10 ms, for both sent and received datagrams.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from pathlib import Path

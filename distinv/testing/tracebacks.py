@@ -1,7 +1,5 @@
 """Collection of the tracebacks that `_util/exception_reports.py` writes during a trial."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager

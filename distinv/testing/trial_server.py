@@ -1,7 +1,5 @@
 """The `distinv` command for the servers of a trial, which also reports uncaught exceptions."""
 
-from __future__ import annotations
-
 import runpy
 
 from distinv._util.exception_reports import reporting_background_exceptions, reporting_unexpected

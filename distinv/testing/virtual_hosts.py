@@ -1,7 +1,5 @@
 """Servers and clients on a `VirtualNetwork`, which run the real engine and client session."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path

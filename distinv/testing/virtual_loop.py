@@ -1,7 +1,5 @@
 """An asyncio event loop whose clock jumps to the next deadline when all tasks are blocked."""
 
-from __future__ import annotations
-
 import asyncio
 import selectors
 

@@ -5,8 +5,6 @@ simulator has a separate network, because it generates random faults and records
 run.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 from heapq import heappop, heappush

@@ -1,12 +1,9 @@
 """`Till` for the asynchronous client, which books in a background task."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterator
 from contextlib import AsyncExitStack
 from datetime import datetime
-from typing import TypeVar
 from uuid import UUID
 
 import anyio
@@ -27,8 +24,6 @@ from distinv.till.register import (
     TillSettings,
     UnbookedReceipt,
 )
-
-T = TypeVar("T")
 
 
 @refuses("with", "use `async with`, or distinv.sync.Till in blocking code")
@@ -203,11 +198,11 @@ class Till(Lifecycle):
         self._register.file.check_open()
         return self._register
 
-    async def _call(self, work: Callable[[Register], T]) -> T:
+    async def _call[T](self, work: Callable[[Register], T]) -> T:
         register = self._opened()
         return await self._settings.backend.run_blocking(lambda: work(register))
 
-    async def _change(self, work: Callable[[Register], T]) -> T:
+    async def _change[T](self, work: Callable[[Register], T]) -> T:
         result = await self._call(work)
         self._wakeup.set()
         return result

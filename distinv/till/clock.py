@@ -1,7 +1,5 @@
 """The servers' time, as estimated from the till's clocks and the timestamps of its commands."""
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Callable

@@ -4,8 +4,6 @@ The journal keeps marks of that history: its start, one for each hour, and the t
 Seqs alone would not do, because a copied store reuses them.
 """
 
-from __future__ import annotations
-
 from enum import Enum, auto
 
 from msgspec.structs import replace

@@ -4,11 +4,9 @@ Receipts and a person's decisions are synced at once. Progress is not, because t
 from the servers again.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Callable
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import msgspec
 
@@ -26,8 +24,6 @@ from distinv.till.records import (
     Stamp,
     TillPosition,
 )
-
-T = TypeVar("T")
 
 _COLUMNS = "id, number, sale, stamp, state, inventory, checked_seq, progress, revision"
 _PRUNED_AT_ONCE = 200
@@ -197,7 +193,7 @@ class Journal:
             revision=revision,
         )
 
-    def _decode(self, text: str, kind: type[T]) -> T:
+    def _decode[T](self, text: str, kind: type[T]) -> T:
         try:
             return msgspec.json.decode(text, type=kind)
         except (msgspec.MsgspecError, TypeError) as error:

@@ -1,7 +1,5 @@
 """The SQLite file of a till's journal: its format, its owner, its lock and its transactions."""
 
-from __future__ import annotations
-
 import os
 import sqlite3
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ SQLite applies any `-wal` or `-journal` file that has the right name, and then d
 corrupts a journal which was replaced by a copy, so each log is first tried on a temporary copy.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import shutil

@@ -5,8 +5,6 @@ A new journal or an older copy takes such a receipt for a new one if it is enter
 Invariant: unless the search has ended without a match, each receipt is looked up before it is sent.
 """
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """The accounts that a process without a cluster key serves: its own, and root."""
 
-from __future__ import annotations
-
 import os
 import socket
 import sys

@@ -1,7 +1,5 @@
 """Parsing of user-supplied addresses, and selection of the address to bind."""
 
-from __future__ import annotations
-
 import errno
 import re
 from collections.abc import Iterable, Sequence
@@ -143,7 +141,7 @@ def _parse_pair(server: Address) -> Address:
         raise ConfigError(problem)
     try:
         host, port = server[0], server[1]
-    except (TypeError, LookupError):
+    except TypeError, LookupError:
         raise ConfigError(problem) from None
     return canonical_host(str(host).strip("[]")), checked_port("a port in servers", port)
 

@@ -1,7 +1,5 @@
 """The buffers of a UDP socket: their sizes, and draining the one that receives."""
 
-from __future__ import annotations
-
 import socket
 import sys
 from collections.abc import Callable

@@ -4,8 +4,6 @@ All servers on a machine share the group's port, and each receives a copy of eve
 including its own. Those are dropped by a kernel filter or, failing that, by this module.
 """
 
-from __future__ import annotations
-
 import errno
 import socket
 import struct

@@ -5,8 +5,6 @@ stop the transport before a leader has handed over, and a failed task does not c
 application.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import AsyncIterator, Iterable
 from contextlib import AsyncExitStack, asynccontextmanager, suppress

@@ -5,8 +5,6 @@ IPv4 addresses are normally queried via netlink. That fails in some containers a
 ioctls of `netdevice(7)`, which need only an IPv4 socket. Linux lists IPv6 addresses in a file.
 """
 
-from __future__ import annotations
-
 import socket
 import struct
 import sys
@@ -87,7 +85,7 @@ def interface_name(index: int) -> str:
     """Return the name of an interface, or its index as text if the interface does not exist."""
     try:
         return socket.if_indextoname(index)
-    except (OSError, OverflowError):
+    except OSError, OverflowError:
         return str(index)
 
 

@@ -4,8 +4,6 @@ A transport has one socket for each family. A single dual-stack socket would hav
 address of every IPv4 datagram, and only Linux supports IPv4 broadcast and multicast on it.
 """
 
-from __future__ import annotations
-
 import socket
 import time
 from contextlib import suppress

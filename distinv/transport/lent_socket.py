@@ -4,8 +4,6 @@ A transport offers this access with the method `lend_line(address)`, which retur
 or None. `distinv.client.lending` decides which thread may use the socket, and when.
 """
 
-from __future__ import annotations
-
 import sys
 from typing import Protocol
 

@@ -8,8 +8,6 @@ A `MemoryNetwork` connects any number of transports, and its methods serve as fa
 A network belongs to one event loop and is not thread-safe.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from typing import Protocol
 

@@ -7,17 +7,15 @@ datagram's destination is read with IP_PKTINFO (see `ip(7)`) and used as the sou
 IPv6 has IPV6_PKTINFO for this purpose (RFC 3542).
 """
 
-from __future__ import annotations
-
 import socket
 import sys
-from typing import Any, TypeAlias
+from typing import Any
 
 from distinv.config import Limits
 from distinv.transport.api import Address
 from distinv.transport.lent_socket import reraise_alarm
 
-Ancillary: TypeAlias = list[tuple[int, int, bytes]]
+type Ancillary = list[tuple[int, int, bytes]]
 """Ancillary data, as returned by `recvmsg` and accepted by `sendmsg`."""
 
 _IP_PKTINFO = 8

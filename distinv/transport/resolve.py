@@ -1,7 +1,5 @@
 """Resolve host names up front, so that sending never blocks on DNS."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterable, Sequence
 from ipaddress import ip_address
@@ -43,7 +41,7 @@ def check_zone(host: str) -> None:
     try:
         if zone and ":" in host:
             socket.if_indextoname(interface_index(zone))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         raise ConfigError(
             f"cannot use {host!r}: this machine has no interface {zone!r}. After the %, name the "
             "interface of this machine that leads to the address"
@@ -129,7 +127,7 @@ def is_ip_address(host: str) -> bool:
     """Return whether `host` is a numeric IP address. An IPv6 address may have a zone."""
     try:
         socket.inet_pton(family_of(host), host.partition("%")[0] if ":" in host else host)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     return not host.endswith("%")
 

@@ -4,8 +4,6 @@ A server receives a copy of every datagram that it multicasts. On Linux, a short
 (SO_ATTACH_FILTER in `socket(7)`) avoids waking the process for each one.
 """
 
-from __future__ import annotations
-
 import ctypes
 import socket
 import struct

@@ -5,8 +5,6 @@ take milliseconds, and are read only if that request finds nothing: the kernel m
 or a sandbox may forbid netlink.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import sys

@@ -1,7 +1,5 @@
 """Sockets for IPv4 and IPv6, and the conversion between their addresses and `Address`."""
 
-from __future__ import annotations
-
 import socket
 import sys
 from contextlib import suppress

@@ -5,8 +5,6 @@ for an `AcceptedAddress` uses the connection that the address came from. An inco
 therefore gets only the replies to its own datagrams, whatever its port or its greeting says.
 """
 
-from __future__ import annotations
-
 import errno
 import logging
 import math

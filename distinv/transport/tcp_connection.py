@@ -7,8 +7,6 @@ Lengths and ports have two bytes, big-endian. The framing is neither encrypted n
 A broken connection is never repaired. Its buffered output is dropped, like lost datagrams.
 """
 
-from __future__ import annotations
-
 import socket
 import struct
 import sys

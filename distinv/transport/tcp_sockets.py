@@ -1,7 +1,5 @@
 """The sockets of the TCP transport: listening, connecting and probing."""
 
-from __future__ import annotations
-
 import errno
 import os
 import socket

@@ -4,8 +4,6 @@ Plain addresses are reached by UDP. Whoever connects by TCP has an `AcceptedAddr
 answered by TCP. A UDP peer and a TCP peer with the same host and port are therefore never confused.
 """
 
-from __future__ import annotations
-
 import errno
 import logging
 from collections.abc import Iterable

@@ -5,8 +5,6 @@ queue is the kernel's buffer, which is large and counts its drops. This module n
 datagram's content.
 """
 
-from __future__ import annotations
-
 import errno
 import logging
 import socket
@@ -164,7 +162,7 @@ class UdpTransport:
                         await anyio.wait_readable(connected)
                         connected.recv(1)
                         return False
-        except (ConnectionRefusedError, ConnectionResetError):  # Windows raises the latter.
+        except ConnectionRefusedError, ConnectionResetError:  # Windows raises the latter.
             return True
         except NOT_AN_ADDRESS:
             return False

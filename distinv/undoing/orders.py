@@ -3,8 +3,6 @@
 A mistaken reservation can be released. No other step in a reservation's life can be taken back.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """The commands to undo, and the marks by which `distinv undo` recognizes its own."""
 
-from __future__ import annotations
-
 import secrets
 from datetime import datetime
 from typing import NamedTuple

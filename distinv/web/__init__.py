@@ -20,8 +20,6 @@ generated OpenAPI document), `protocol` (changes to uvicorn), `cors`, `prefix`, 
 `migrations/`.
 """
 
-from __future__ import annotations
-
 from distinv.web.app import make_app
 
 __all__ = ["make_app"]

@@ -5,8 +5,6 @@ servers therefore enforce its rights, as they do for any other client. An open c
 the servers, so the client of a refused credential is closed once no request uses it.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
@@ -199,7 +197,7 @@ def _read(authorization: str) -> tuple[str, Credential]:
     try:
         text = f"{CREDENTIAL_PREFIX}{token}".encode("ascii")
         return token, read_credential(text, "the header")
-    except (ConfigError, UnicodeEncodeError):
+    except ConfigError, UnicodeEncodeError:
         raise RequestError(
             401,
             "credential_damaged",

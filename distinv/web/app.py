@@ -4,8 +4,6 @@ The application is built on Starlette. FastAPI would require a second validation
 of each data type.
 """
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping

@@ -1,7 +1,5 @@
 """Reading of request bodies. A request is rejected if its body is incomplete or over a limit."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 import anyio

@@ -3,8 +3,6 @@
 The cluster key cannot be changed over HTTP, because it should never travel in a request.
 """
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from attrs import frozen

@@ -4,8 +4,6 @@ A browser sends a cookie to every port of a host, so each cluster has a cookie o
 has the cluster's id, which differs between namesakes and outlasts a rotation of the cluster key.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from hashlib import blake2b
 

@@ -1,7 +1,5 @@
 """Cross-origin resource sharing (CORS) with the web applications that the operator has listed."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable
 from functools import partial

@@ -1,7 +1,5 @@
 """Rules that the downloads of the HTTP API and of the page share."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Awaitable, Callable
 

@@ -6,8 +6,6 @@ Host header must be allowed, and the request must not come from a page on anothe
 operator has listed that site.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Parsing of Idempotency-Key headers, and tracking of keys that may have been applied."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter, OrderedDict
 from collections.abc import Iterator, Mapping

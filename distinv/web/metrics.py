@@ -1,7 +1,5 @@
 """Prometheus metrics for the HTTP application's requests and its cluster clients."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from time import perf_counter
 

@@ -1,7 +1,5 @@
 """The OpenAPI document, generated from the registered operations."""
 
-from __future__ import annotations
-
 from functools import cache
 from typing import Any, Literal, get_args, get_origin, get_type_hints
 

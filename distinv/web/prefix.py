@@ -1,7 +1,5 @@
 """Serving under a path prefix, such as `/stock`."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 

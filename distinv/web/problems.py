@@ -1,7 +1,5 @@
 """Problem responses (RFC 9457) for invalid requests and for inventory errors."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from copy import copy
 from typing import Any, Literal, TypeAlias

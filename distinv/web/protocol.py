@@ -7,8 +7,6 @@
 - A shutdown ends event streams, which would otherwise never finish.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from typing import Any, cast
@@ -84,14 +82,14 @@ class HttpProtocol(HttpToolsProtocol):
             stream_scope(cast(Scope, self.cycle.scope)).cancel()
         super().shutdown()
 
-    def data_received(self, data: bytes) -> None:
+    def data_received(self, data: bytes | memoryview) -> None:
         if self._is_broken:
             return
         if self.timeout_keep_alive_task is not None:
             self.timeout_keep_alive_task.cancel()
         self._unparsed_bytes += len(data)
         try:
-            self._parse(data)
+            self._parse(bytes(data))
             if self._unparsed_bytes > HEAD_BYTES_MAX:
                 raise _head_too_large()
         except RequestError as rejection:

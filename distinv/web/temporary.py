@@ -1,7 +1,5 @@
 """Temporary files for imports and downloads."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import AsyncIterator, Iterator
 from contextlib import contextmanager

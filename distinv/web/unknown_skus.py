@@ -1,7 +1,5 @@
 """Finding all unknown SKUs of a request. The inventory's error names only the first one."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from typing import Any

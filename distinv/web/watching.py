@@ -5,8 +5,6 @@ change is encoded once. A stream that falls behind the feed's buffer queries the
 until it catches up. A slow reader therefore delays no other stream and needs no queue.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import AsyncGenerator, Callable, Hashable
 from contextlib import aclosing
@@ -85,7 +83,7 @@ async def _events(
     first: tuple[bytes, bool],
     watch_after: Callable[[str], Watch],
     filter_key: Hashable,
-) -> AsyncGenerator[bytes, None]:
+) -> AsyncGenerator[bytes]:
     events, caught_up = first
     try:
         while True:

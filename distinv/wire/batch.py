@@ -4,8 +4,6 @@ These structs are the form that requests take in the log; they are not network m
 append-only.
 """
 
-from __future__ import annotations
-
 from typing import ClassVar, TypeAlias
 from zlib import crc32
 

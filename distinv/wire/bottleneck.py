@@ -7,8 +7,6 @@ it, or find the line's buffer full. Two rules prevent that, and the lower limit 
 - A shallow buffer overflows first. A limit is set if far more is retransmitted than delivered.
 """
 
-from __future__ import annotations
-
 from distinv.wire.delay_window import FLOOR_BYTES, UNLIMITED, DelayWindow, SendState
 
 _CUT_DIVISOR = 8

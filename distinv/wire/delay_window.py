@@ -16,8 +16,6 @@ the delay, beyond that of the smallest window. The window grows only while it is
 has room for a few segments.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from distinv.config import SECOND

@@ -9,8 +9,6 @@ An ordinary datagram comes from a connected peer at its known address, and passe
 changes of address. `notices.py` reports peers with another key, version or cluster.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Callable, Sequence
 from itertools import count

@@ -1,7 +1,5 @@
 """Messages, events and counters that an endpoint reports to its driver."""
 
-from __future__ import annotations
-
 from typing import TypeAlias
 
 import msgspec

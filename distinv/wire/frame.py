@@ -8,8 +8,6 @@ All integers are big-endian. The magic and the version keep their positions in e
 chunk types are append-only. A *boot* id is a random number that identifies one run of a process.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from struct import Struct

@@ -4,8 +4,6 @@ Invariant: no datagram reaches a link or a message handler, unless its sender is
 the server's account or as root.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 

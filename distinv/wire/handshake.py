@@ -15,8 +15,6 @@ A process keeps the same challenge for as long as it keeps its state for the pee
 challenge from a peer therefore means that the peer has forgotten us and lost its link state.
 """
 
-from __future__ import annotations
-
 from enum import Enum, auto
 from random import Random
 

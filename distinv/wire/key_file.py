@@ -1,7 +1,5 @@
 """Loading of key files, which hold either a cluster key or a credential."""
 
-from __future__ import annotations
-
 import base64
 import binascii
 import logging
@@ -9,15 +7,12 @@ import os
 import re
 import stat
 from codecs import BOM_UTF8, BOM_UTF16_LE
-from typing import TypeVar
 
 from distinv._util.paths import expand_home
 from distinv._util.settings import check_type
 from distinv.credentials import Credential, is_credential, read_credential
 from distinv.errors import ConfigError
 from distinv.wire.seal import KEY_BYTES, KeySeal
-
-T = TypeVar("T")
 
 LOGGER = logging.getLogger("distinv.keys")
 
@@ -34,7 +29,7 @@ def new_key() -> bytes:
     return os.urandom(KEY_BYTES)
 
 
-def content_or_path(value: T) -> T | bytes:
+def content_or_path[T](value: T) -> T | bytes:
     """Encode text that is a key file's content, so that it is not taken for a path.
 
     Apply this only to Python arguments. Other users can see a secret on a command line.
@@ -44,7 +39,7 @@ def content_or_path(value: T) -> T | bytes:
     return value
 
 
-def anchored(key: T) -> T | str:
+def anchored[T](key: T) -> T | str:
     """Make the relative path of an existing key file absolute. Return any other value unchanged.
 
     Symbolic links are kept, because a key rotation may point them to a new file.
@@ -186,7 +181,7 @@ def _decode_key(content: bytes) -> bytes | None:
     for decode in (bytes.fromhex, _from_base64):
         try:
             key = decode(text.decode("ascii"))
-        except (ValueError, binascii.Error):
+        except ValueError, binascii.Error:
             continue
         if len(key) == KEY_BYTES:
             return key

@@ -4,8 +4,6 @@ Invariant: the lifetime depends only on the settings in the log, so it changes a
 every server. A key that has expired before such a change stays expired; see `KeyTable.pin_expired`.
 """
 
-from __future__ import annotations
-
 from distinv._util.field_types import NUMBER_MAX
 from distinv.config import KEYS_KEPT_LEAST_US, KEYS_KEPT_NOT_SET, NO_KEY_LIMIT, SharedLimits
 from distinv.wire.versions import Since

@@ -14,8 +14,6 @@ no signature as in NATS, because the servers already share a key. Unlike macaroo
 restricted by their holder, because a till has no need to delegate.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Container, Sequence
 
@@ -126,7 +124,7 @@ class ClusterSeal:
         nonce = ticket[:_NONCE_BYTES]
         try:
             claims = decode_claims(self._tickets.decrypt(nonce, ticket[_NONCE_BYTES:], None))
-        except (InvalidTag, ValueError):
+        except InvalidTag, ValueError:
             claims = None
         if claims is None:
             raise BadDatagram("ticket")
@@ -277,7 +275,7 @@ def _open_box(private: X25519PrivateKey, box: bytes) -> bytes | None:
     try:
         shared = private.exchange(X25519PublicKey.from_public_bytes(theirs))
         key = _box_cipher(shared, theirs + public).decrypt(_BOX_NONCE, sealed, None)
-    except (InvalidTag, ValueError):
+    except InvalidTag, ValueError:
         return None
     return key if len(key) == KEY_BYTES else None
 

@@ -6,8 +6,6 @@ log indexes and sequence numbers of the old history. Marks make it possible to t
 histories apart.
 """
 
-from __future__ import annotations
-
 from struct import Struct
 from typing import Annotated, NamedTuple, TypeAlias
 

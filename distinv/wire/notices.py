@@ -1,7 +1,5 @@
 """An endpoint's reports of trouble: reset links, and mismatched keys, versions and clusters."""
 
-from __future__ import annotations
-
 from collections import OrderedDict
 
 from distinv.entry import NodeId

@@ -9,8 +9,6 @@ leftover server, which can never have a quorum. Invariants:
 3. Whoever has used a cluster stays with it. The callers ensure this.
 """
 
-from __future__ import annotations
-
 from distinv.config import SECOND, Timing
 from distinv.wire.messages import Beacon
 

@@ -12,8 +12,6 @@ answered, so packet loss or a partition has no lasting effect.
 Probes accompany other traffic and have no timer, so an idle link sends none.
 """
 
-from __future__ import annotations
-
 from distinv.config import Timing
 
 IP_AND_UDP_BYTES = 28

@@ -4,8 +4,6 @@ On a dual-stack network, each beacon arrives from all of these. An endpoint uses
 the lowest `host_rank` that works, and treats the others as aliases of it.
 """
 
-from __future__ import annotations
-
 from distinv._util.hosts import host_rank
 from distinv.config import Timing
 from distinv.transport.api import Address

@@ -7,8 +7,6 @@ random number, so even two processes that choose the same boot id use different 
 is needed on disk. Without a key, a checksum detects only accidental corruption.
 """
 
-from __future__ import annotations
-
 from hashlib import blake2b
 from typing import NamedTuple, Protocol
 from zlib import crc32
@@ -125,7 +123,7 @@ class KeySeal:
         cipher = kept or self._subkey(boot)
         try:
             body = cipher.decrypt(counter.to_bytes(_NONCE_BYTES, "big"), sealed, header)
-        except (InvalidTag, ValueError):
+        except InvalidTag, ValueError:
             raise BadDatagram("seal") from None
         if kept is None:
             # Cache only after authentication, so that forged boot ids cannot evict real ones.

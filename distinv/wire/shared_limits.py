@@ -1,7 +1,5 @@
 """Wire representation of the limits that all servers of a cluster must share."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from functools import cache
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """An endpoint's unusual datagrams: handshakes, broadcasts, and those from a new address."""
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Callable, Sequence
 

@@ -4,8 +4,6 @@ A link cuts this stream into segments. Small messages can thus share a segment a
 span many, transparently to other layers.
 """
 
-from __future__ import annotations
-
 from struct import Struct
 
 from distinv.errors import BadDatagram

@@ -1,7 +1,5 @@
 """The progress of data that needs more than one segment, in one direction of a link."""
 
-from __future__ import annotations
-
 
 class TransferProgress:
     """Only new data counts. A peer that cannot hear us keeps retransmitting old data."""

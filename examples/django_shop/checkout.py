@@ -144,7 +144,7 @@ def reconcile() -> bool:
     are_payments_settled = reconcile_payments()
     try:
         stock().reconcile(status_of, orders=open_and_recent_orders(), grace=0)
-    except (ExceptionGroup, Unavailable):
+    except ExceptionGroup, Unavailable:
         logger.exception("Some stock is left for the next run")
         return False
     return are_payments_settled

@@ -71,7 +71,7 @@ def read_form(request: HttpRequest) -> tuple[dict[str, int], str]:
         form = json.loads(request.body)
         basket = dict(form["basket"])
         card = form["card"]
-    except (ValueError, TypeError, KeyError):
+    except ValueError, TypeError, KeyError:
         raise InvalidRequest('Send JSON such as {"basket": {"MUG": 2}, "card": "ok"}.') from None
     if not basket or not all(type(units) is int and 0 < units < 1000 for units in basket.values()):
         raise InvalidRequest("The basket must have at least one line, each with 1 to 999 units.")

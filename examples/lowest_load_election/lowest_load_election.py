@@ -8,8 +8,6 @@ Measuring load requires no system calls. The core calls an election at the reque
 later if the event loop is busy, so the average delay serves as the load.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Annotated, TypeAlias
 

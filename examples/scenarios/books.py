@@ -9,8 +9,6 @@ exactly once, with exactly its lines, at the seq returned to its till. Imports r
 line, so for them the ledger must contain each line exactly once and supplies the seq.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections import Counter

@@ -17,8 +17,6 @@ With `--json`, the last line of output is a JSON report. Exit status: 0 if all c
 fails, 2 for a usage error.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 import time
@@ -26,7 +24,7 @@ from bisect import bisect_right
 from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from itertools import accumulate
-from typing import Any, TypeVar
+from typing import Any
 
 import anyio
 from anyio.abc import TaskGroup
@@ -66,8 +64,6 @@ EXPECTED_ERRORS = [
 ]
 """Names of the errors that a call may raise during an outage."""
 
-T = TypeVar("T")
-
 
 @frozen
 class Call:
@@ -96,7 +92,7 @@ class Till:
     async def resolve(self, key: str) -> Any:
         return await self._timed("resolve", self.inventory.resolve(key))
 
-    async def _timed(self, what: str, call: Awaitable[T]) -> T:
+    async def _timed[T](self, what: str, call: Awaitable[T]) -> T:
         began, end = time.perf_counter(), "answered"
         try:
             return await call

@@ -22,8 +22,6 @@ With `--json`, the last line of output is a JSON report. Exit status: 0 on succe
 insufficient or the cluster is unreachable, 2 for a usage error.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import sys
@@ -128,7 +126,7 @@ async def _resolve(
     while True:
         try:
             return await inventory.resolve(error.idempotency_key or "")
-        except (Unavailable, OutcomeUnknown):
+        except Unavailable, OutcomeUnknown:
             if anyio.current_time() > until:
                 raise error from None
             await anyio.sleep(PAUSE_S)

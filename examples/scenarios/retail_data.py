@@ -19,8 +19,6 @@ The SKU is the stock code in upper case, lines with the same SKU are summed, and
 the invoice number.
 """
 
-from __future__ import annotations
-
 import csv
 import gzip
 import os

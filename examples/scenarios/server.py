@@ -13,8 +13,6 @@ With `--json`, the server prints a JSON report after it stops. Exit status: 0 af
 on failure, 2 for a usage error.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import logging

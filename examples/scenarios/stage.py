@@ -5,8 +5,6 @@ status: 0 if the verdict is "ok", 1 if it is not, 2 for a usage error. `run_serv
 servers and verifies their data directories when the example has finished.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import signal

@@ -15,8 +15,6 @@ With `--json`, the last line of output is a JSON report. Exit status: 0 if all c
 fails, 2 for a usage error.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Shared workloads for the examples: opening stock, steady sales, and a sudden rush."""
 
-from __future__ import annotations
-
 from collections.abc import (
     AsyncIterator,
     Awaitable,

@@ -15,8 +15,6 @@ nor a web shop makes them.
 Exit status: 0 on success, 1 if the books differ or a till refuses a sale, 2 for a usage error.
 """
 
-from __future__ import annotations
-
 import argparse
 import logging
 import os

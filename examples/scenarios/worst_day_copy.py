@@ -3,8 +3,6 @@
 The steps are those of "The office is lost" in docs/run/recovery.md.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import sys

@@ -4,8 +4,6 @@ A program reads one JSON request per line from its standard input, and prints on
 Neither program has any code for recovery: each starts in the same way after a kill or a restore.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import sqlite3

@@ -1,7 +1,5 @@
 """The shop of `worst_day.py`: its processes, its customers, and a shelf that distinv never sees."""
 
-from __future__ import annotations
-
 import json
 import sys
 from collections import Counter
@@ -66,7 +64,7 @@ class Program:
         try:
             await self._requests.send(json.dumps(request).encode() + b"\n")
             line = await self._responses.receive_until(b"\n", RESPONSE_BYTES_MAX)
-        except (anyio.BrokenResourceError, anyio.IncompleteRead):
+        except anyio.BrokenResourceError, anyio.IncompleteRead:
             raise RuntimeError(f"{self.name} has exited:\n{self._log.read_text()}") from None
         response = json.loads(line)
         if "error" in response:

@@ -1,7 +1,5 @@
 """The warehouse of `worst_day.py`. It has no journal like a till's, only its paperwork."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass
 from datetime import UTC, datetime

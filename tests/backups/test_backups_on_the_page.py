@@ -1,7 +1,5 @@
 """The page's notices about backups, and its button that downloads one."""
 
-from __future__ import annotations
-
 import re
 import shutil
 from datetime import UTC, datetime, timedelta

@@ -1,7 +1,5 @@
 """The daily backups of a server, with a clock that the tests move."""
 
-from __future__ import annotations
-
 import errno
 import shutil
 from datetime import UTC, datetime, timedelta

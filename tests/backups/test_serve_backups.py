@@ -3,8 +3,6 @@
 `DISTINV_SCREENSHOTS` names a folder for pictures of the page.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

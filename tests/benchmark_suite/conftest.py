@@ -1,7 +1,5 @@
 """A fixture that runs benchmarks in virtual time, so that machine load cannot affect them."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import anyio

@@ -1,7 +1,5 @@
 """Tests of the peer comparison, using peers that need no installation."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager

@@ -1,7 +1,5 @@
 """Tests of the benchmark that counts function calls per sale."""
 
-from __future__ import annotations
-
 import pytest
 
 from benchmarks.throughput import calls

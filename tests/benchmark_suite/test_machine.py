@@ -1,7 +1,5 @@
 """Tests of reading CPU usage from /proc."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

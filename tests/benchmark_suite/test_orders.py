@@ -1,7 +1,5 @@
 """Tests of the orders benchmark, which excludes systems that break their guarantees."""
 
-from __future__ import annotations
-
 import os
 from collections import Counter
 from collections.abc import AsyncIterator, Mapping, Sequence

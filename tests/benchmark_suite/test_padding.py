@@ -1,7 +1,5 @@
 """A server must not take the synthetic history of the sizing benchmark for damage."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests that a peer's configuration follows its installed version."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

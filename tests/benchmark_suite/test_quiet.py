@@ -1,7 +1,5 @@
 """The suite waits for a quiet machine, or marks its results."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests of the benchmark report and of command-line errors."""
 
-from __future__ import annotations
-
 import argparse
 import importlib.util
 import json

@@ -1,7 +1,5 @@
 """The simulated disk counts only if it has reached every server."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Tests of how the upgrade benchmark adapts to the protocol of the earlier release."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import anyio

@@ -1,7 +1,5 @@
 """A store with five mugs and no lamps, and checkouts for it."""
 
-from __future__ import annotations
-
 import pytest
 from support.checkout_shop import Clock
 

@@ -1,7 +1,5 @@
 """The calls of `Checkout`. `test_checkout_faults.py` interrupts them."""
 
-from __future__ import annotations
-
 from decimal import Decimal
 
 import anyio

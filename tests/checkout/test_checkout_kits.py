@@ -1,7 +1,5 @@
 """Orders with kits. A case has 24 cans, and a gift set has a mug and 2 cans."""
 
-from __future__ import annotations
-
 import pytest
 from support.checkout_shop import answer, archive, net
 

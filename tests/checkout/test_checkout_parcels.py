@@ -1,7 +1,5 @@
 """The reconciler books parcels as facts, and warns where the stock may be wrong."""
 
-from __future__ import annotations
-
 import sys
 from collections import Counter
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Goods that are put back with the reason "cancelled" count as returned."""
 
-from __future__ import annotations
-
 import pytest
 
 from distinv import OrderStatus

@@ -1,7 +1,5 @@
 """`reserve` reports a shortage for the whole basket, whatever the order already has."""
 
-from __future__ import annotations
-
 import pytest
 
 from distinv import InsufficientStock, Line

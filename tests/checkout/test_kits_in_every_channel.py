@@ -4,8 +4,6 @@
 up, the inventory must agree with it. Each run has a count, and a leader that is killed at work.
 """
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from dataclasses import dataclass, field

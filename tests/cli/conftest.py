@@ -1,7 +1,5 @@
 """Fixtures for the CLI tests: a one-server cluster, and command runners."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

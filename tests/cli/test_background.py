@@ -1,7 +1,5 @@
 """Blocked output is buffered, then dropped and counted, and never blocks the writer."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Iterator

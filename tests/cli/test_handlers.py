@@ -3,8 +3,6 @@
 The handlers match options to parameters by name, which the type checker cannot follow.
 """
 
-from __future__ import annotations
-
 import argparse
 from contextlib import nullcontext, suppress
 from inspect import signature

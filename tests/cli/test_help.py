@@ -1,7 +1,5 @@
 """`--help` groups the commands, and documents every argument and its default."""
 
-from __future__ import annotations
-
 import argparse
 import re
 from collections.abc import Iterator

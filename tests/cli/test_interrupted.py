@@ -1,7 +1,5 @@
 """Reporting of a command's outcome when Ctrl-C interrupts the wait for its response."""
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Tests for `--log-format json`."""
 
-from __future__ import annotations
-
 import json
 import logging
 import subprocess

@@ -1,7 +1,5 @@
 """A shop without a key, as the machine's other accounts meet it."""
 
-from __future__ import annotations
-
 import json
 import socket
 import subprocess

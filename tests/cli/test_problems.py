@@ -1,7 +1,5 @@
 """Error messages and exit statuses of the CLI."""
 
-from __future__ import annotations
-
 from distinv.cli.problems import describe, exit_status
 from distinv.errors import InvalidLocation, OutcomeUnknown
 

@@ -1,7 +1,5 @@
 """`backup`, `verify` and `restore` report their progress, and show it only on a terminal."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """An error of the operating system is blamed on the output only if printing has failed."""
 
-from __future__ import annotations
-
 import errno
 import os
 from contextlib import redirect_stdout

@@ -1,7 +1,5 @@
 """`--traces` follows the standard OpenTelemetry variables."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 from typing import Any

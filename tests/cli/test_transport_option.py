@@ -1,7 +1,5 @@
 """`--transport` selects the transport of every command that connects to a cluster."""
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Iterable
 from typing import Any

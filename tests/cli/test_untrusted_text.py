@@ -1,7 +1,5 @@
 """Untrusted names are displayed without letting them control the terminal."""
 
-from __future__ import annotations
-
 import ast
 import logging
 import os

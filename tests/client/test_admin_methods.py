@@ -1,7 +1,5 @@
 """The requests of the administrative methods, and their handling of the responses."""
 
-from __future__ import annotations
-
 import pytest
 
 from distinv import InventoryClient

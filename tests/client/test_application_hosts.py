@@ -1,7 +1,5 @@
 """Clients in application environments: gevent workers, notebooks and running event loops."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

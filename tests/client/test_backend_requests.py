@@ -1,7 +1,5 @@
 """The requests that the backend makes of its session, and its reports of failures."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from uuid import uuid4
 

@@ -1,7 +1,5 @@
 """Admin requests that are retried within one call."""
 
-from __future__ import annotations
-
 from random import Random
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """A closing client notifies its servers."""
 
-from __future__ import annotations
-
 import pytest
 
 from distinv.testing import MemoryCluster

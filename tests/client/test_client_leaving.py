@@ -1,7 +1,5 @@
 """Cancelled calls, and calls that are pending when the client stops."""
 
-from __future__ import annotations
-
 from support.client.client_script import numbers, own_outcome, swallow
 from support.client.client_world import MILLISECOND, SECOND, VOID, World
 

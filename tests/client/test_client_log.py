@@ -1,7 +1,5 @@
 """The client's log messages about its leader and its connection problems."""
 
-from __future__ import annotations
-
 import logging
 
 import anyio

@@ -1,7 +1,5 @@
 """When polls and requests to close a session are sent, repeated and ended."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

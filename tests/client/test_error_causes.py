@@ -1,7 +1,5 @@
 """Errors name the SKU, the attribute, the limit or the safe next step."""
 
-from __future__ import annotations
-
 import anyio
 import pytest
 from attrs import evolve

@@ -1,7 +1,5 @@
 """`InventoryClient` as an application uses it, against a real server in the same process."""
 
-from __future__ import annotations
-
 import logging
 from datetime import UTC, datetime
 from pathlib import Path

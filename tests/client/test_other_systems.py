@@ -5,8 +5,6 @@ real Windows Python, install distinv's dependencies in it, and set DISTINV_WINDO
 command such as `wine python.exe`.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 import subprocess

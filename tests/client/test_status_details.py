@@ -1,7 +1,5 @@
 """The figures and warnings that a cluster's status takes from its servers' replies."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

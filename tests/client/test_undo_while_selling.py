@@ -1,7 +1,5 @@
 """`undo_import` on a cluster whose tills keep selling, with two operators and a leader crash."""
 
-from __future__ import annotations
-
 from collections import Counter
 from contextlib import suppress
 from pathlib import Path

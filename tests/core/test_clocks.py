@@ -1,7 +1,5 @@
 """The rules for when a leader's clock may provide log timestamps."""
 
-from __future__ import annotations
-
 import pytest
 from support.core.core_harness import MS, CoreCluster
 from support.core.core_harness_server import EPOCH_US

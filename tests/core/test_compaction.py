@@ -1,7 +1,5 @@
 """Log compaction: a follower or candidate that lacks compacted entries fetches a snapshot."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Write ids, held effects and the durable index, checked against a model of the disk."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from hypothesis import given

@@ -1,7 +1,5 @@
 """The entries that a follower accepts, acknowledges and commits, and the reads that it refuses."""
 
-from __future__ import annotations
-
 import pytest
 from support.core.core_harness import CoreCluster, Server, log_of
 

@@ -1,7 +1,5 @@
 """The state of the log and the promise after a snapshot has replaced the store."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from support.core.core_harness import CoreCluster, voter_set

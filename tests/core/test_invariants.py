@@ -4,8 +4,6 @@
 its corner case.
 """
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

@@ -1,7 +1,5 @@
 """A leader's rules: when it serves and appends, and how it treats its followers' reports."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

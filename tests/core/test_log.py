@@ -1,7 +1,5 @@
 """`Log` compared with a plain list, and the search for the point where two logs diverge."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """A busy leader sends entries in batches to the followers that no quorum needs."""
 
-from __future__ import annotations
-
 from itertools import count
 
 import pytest

@@ -4,8 +4,6 @@ Pitfalls that concern the voter set are in test_pitfalls_voters.py. tests/test_t
 known pitfall to its test.
 """
 
-from __future__ import annotations
-
 import pytest
 from support.core.core_harness import MS, CoreCluster, Server, command
 from support.sweeps import sweep

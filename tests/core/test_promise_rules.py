@@ -1,7 +1,5 @@
 """Rules that promises depend on: what they report, when they are sent, and who gets one."""
 
-from __future__ import annotations
-
 import pytest
 from support.core.core_harness import CoreCluster, log_of
 

@@ -1,7 +1,5 @@
 """Quorum arithmetic, checked by brute force over all subsets."""
 
-from __future__ import annotations
-
 from itertools import chain, combinations
 
 from hypothesis import given

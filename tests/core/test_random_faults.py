@@ -8,8 +8,6 @@ seeds are regression tests:
 189 (bootstrap)  a read fails during a leadership transfer, and may be retried
 """
 
-from __future__ import annotations
-
 import pytest
 from support.core.random_faults import RandomFaults
 from support.sweeps import sweep

@@ -1,7 +1,5 @@
 """Linearizable reads: the leader's heartbeat rounds and the followers' read index requests."""
 
-from __future__ import annotations
-
 from support.core.core_harness import MS, CoreCluster
 
 from distinv.config import Limits

@@ -2,8 +2,6 @@
 eventually.
 """
 
-from __future__ import annotations
-
 import pytest
 from support.core.core_harness import MS, CoreCluster, Server, command, log_of
 

@@ -1,7 +1,5 @@
 """A server works with any `Sequencer`, and never checks which implementation it has."""
 
-from __future__ import annotations
-
 import ast
 from collections.abc import Iterator
 from pathlib import Path

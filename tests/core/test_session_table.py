@@ -1,7 +1,5 @@
 """The session table in isolation, with synthetic stamps and times."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

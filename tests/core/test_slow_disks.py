@@ -4,8 +4,6 @@ Slow disks must only delay commits, not prevent them. A disk that completes no w
 still end its server's leadership.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

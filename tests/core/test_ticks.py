@@ -1,7 +1,5 @@
 """A leader advances log time even when there are no writes."""
 
-from __future__ import annotations
-
 import pytest
 from support.core.core_harness import MS, CoreCluster, Server
 from support.core.core_harness_server import EPOCH_US

@@ -1,7 +1,5 @@
 """When a follower vouches for its leader, when that confirms a read, and a witness's failover."""
 
-from __future__ import annotations
-
 import pytest
 from support.core.core_harness import MS, CoreCluster, Server, log_of
 

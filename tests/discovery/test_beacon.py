@@ -1,7 +1,5 @@
 """Tests of beacon discovery, with real loopback sockets and fake interfaces."""
 
-from __future__ import annotations
-
 import socket
 import sys
 from collections.abc import AsyncIterator

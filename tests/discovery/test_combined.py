@@ -1,7 +1,5 @@
 """A list of servers adds to any discovery, for servers, clients and the command line."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests that a failing discovery plugin can do no harm beyond finding no new peers."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A discovery plugin that returns host names is named as the cause."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 import pytest

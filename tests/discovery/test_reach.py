@@ -1,7 +1,5 @@
 """Tests that a process logs when it loses and regains access to the network."""
 
-from __future__ import annotations
-
 import logging
 from ipaddress import IPv4Interface
 

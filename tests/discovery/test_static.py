@@ -1,7 +1,5 @@
 """Tests of static and DNS discovery, including repeated name resolution."""
 
-from __future__ import annotations
-
 import logging
 import socket
 

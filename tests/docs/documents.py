@@ -18,8 +18,6 @@ An HTML comment on the line before each Python block says how the block is teste
     <!-- test: notebook -->   run with top-level await (test_quickstart.py)
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from functools import cache

@@ -1,7 +1,5 @@
 """Hosts in network namespaces, on two networks that share no broadcast."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Run a reader of the manual in a network namespace, where fixed ports and addresses are free."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

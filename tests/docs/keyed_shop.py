@@ -1,7 +1,5 @@
 """An in-memory cluster whose users have credentials, in Python and on the command line."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack, contextmanager
 from functools import cache, partial
 

@@ -5,8 +5,6 @@
 `.ci/run` uses this file before anything is installed, so it imports only the standard library.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 from pathlib import Path

@@ -4,8 +4,6 @@ test_own_shop.py runs this program in an empty directory. The pages' commands us
 cluster names, so the program needs a network namespace of its own.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import runpy
@@ -147,7 +145,7 @@ def wait_for_start(cluster: str, name: str) -> None:
         try:
             with InventoryClient(cluster, key=Path(f"{cluster}.key")) as client:
                 return name in [server.name for server in client.status(digest=False)]
-        except (Unavailable, PermissionDenied):  # At first, only the keyless shop may answer.
+        except Unavailable, PermissionDenied:  # At first, only the keyless shop may answer.
             return False
 
     eventually_blocking(answers, DEADLINE_S)
@@ -161,7 +159,7 @@ def wait_for_server(cluster: str, name: str) -> None:
         try:
             with InventoryClient(cluster, key=key if key.exists() else None) as client:
                 roles = {server.name: server.role for server in client.cluster().servers}
-        except (Unavailable, PermissionDenied):  # At first, only the keyless shop may answer.
+        except Unavailable, PermissionDenied:  # At first, only the keyless shop may answer.
             return False
         return "leader" in roles.values() and roles.get(name) in MEMBER_ROLES
 

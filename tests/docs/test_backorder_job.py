@@ -1,7 +1,5 @@
 """The manual's job for backorders leaves checkouts and imports their orders and their goods."""
 
-from __future__ import annotations
-
 import pytest
 from documents import DOCS, blocks
 

@@ -1,7 +1,5 @@
 """Tests that the READMEs and the report match the suite's peers, settings and figures."""
 
-from __future__ import annotations
-
 import json
 import re
 

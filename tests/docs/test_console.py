@@ -2,8 +2,6 @@
 bugs.
 """
 
-from __future__ import annotations
-
 import argparse
 import re
 import shlex

@@ -1,7 +1,5 @@
 """Text that the manual copies from the source must stay equal to the original."""
 
-from __future__ import annotations
-
 import ast
 import inspect
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Run the manual's Flask application."""
 
-from __future__ import annotations
-
 import pytest
 from documents import documented_blocks
 

@@ -1,7 +1,5 @@
 """Tests that the pages in docs/reference are current and complete."""
 
-from __future__ import annotations
-
 import builtins
 import inspect
 import re

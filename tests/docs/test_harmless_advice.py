@@ -1,7 +1,5 @@
 """The manual's first examples spare the real shop, and going back loses no data needlessly."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

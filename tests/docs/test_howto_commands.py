@@ -1,7 +1,5 @@
 """Run the recipes' shell commands with a count in the middle, and with credentials."""
 
-from __future__ import annotations
-
 import csv
 import re
 import shlex

@@ -1,7 +1,5 @@
 """Run the how-to guides with a count in the middle, and with the credentials of their users."""
 
-from __future__ import annotations
-
 import csv
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext

@@ -1,7 +1,5 @@
 """Test the functions in the how-to guides with concurrent commands and expired keys."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import Any
 

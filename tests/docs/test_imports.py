@@ -1,7 +1,5 @@
 """Test that every dotted name in the documentation can be imported, and is public."""
 
-from __future__ import annotations
-
 import re
 from inspect import ismodule
 from pkgutil import resolve_name

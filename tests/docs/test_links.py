@@ -1,7 +1,5 @@
 """Test that links, and the pages and sections that the source names, lead somewhere."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Run the manual's marketplace job through outages, rate limits, changed orders and counts."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from datetime import UTC, datetime
 

@@ -1,7 +1,5 @@
 """The manual's commands for a branch and a lost office, in two networks that share no broadcast."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

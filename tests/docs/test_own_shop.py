@@ -1,7 +1,5 @@
 """The manual's experiments and the examples leave the shop of "Starting a shop" alone."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Follow the live page's guide, with its sample files and the labels that it quotes."""
 
-from __future__ import annotations
-
 import re
 import tomllib
 from textwrap import dedent

@@ -1,7 +1,5 @@
 """The manual's way from the README's shop to a phone, at an address that is not loopback."""
 
-from __future__ import annotations
-
 import pytest
 from isolated import run_isolated
 from support.web.browser_shop import CHROMIUM

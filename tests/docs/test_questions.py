@@ -1,7 +1,5 @@
 """Test that the questions in questions.toml are answered within two links of the README."""
 
-from __future__ import annotations
-
 import re
 import tomllib
 from pathlib import Path

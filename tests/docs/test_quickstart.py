@@ -1,7 +1,5 @@
 """Run the programs of the quick start and the frameworks page against a real server."""
 
-from __future__ import annotations
-
 import ast
 import sys
 from collections.abc import Iterator

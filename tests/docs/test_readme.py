@@ -1,7 +1,5 @@
 """Tests of the README's two commands and its example."""
 
-from __future__ import annotations
-
 import os
 import re
 import socket

@@ -3,8 +3,6 @@
 The commands come from the page, in its order. Only their ids, dates and addresses are replaced.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -1,7 +1,5 @@
 """Tests that the manual's handwritten tables match the source."""
 
-from __future__ import annotations
-
 import ast
 import inspect
 import re

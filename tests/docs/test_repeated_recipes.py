@@ -3,8 +3,6 @@
 The stock must always end as it does after one undisturbed run.
 """
 
-from __future__ import annotations
-
 import runpy
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, nullcontext, suppress

@@ -1,7 +1,5 @@
 """The quick start's steps for several machines end in one shop, whatever the network does."""
 
-from __future__ import annotations
-
 import json
 import re
 

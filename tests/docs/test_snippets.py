@@ -1,7 +1,5 @@
 """Test the Python blocks in the manual."""
 
-from __future__ import annotations
-
 import ast
 import subprocess
 import sys

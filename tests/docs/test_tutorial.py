@@ -1,7 +1,5 @@
 """Run the tutorial from top to bottom, and compare each command's output with the page."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import subprocess

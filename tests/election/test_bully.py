@@ -1,7 +1,5 @@
 """The bully election, message by message."""
 
-from __future__ import annotations
-
 from operator import itemgetter
 from random import Random
 

@@ -1,7 +1,5 @@
 """Requirements for every election, under message loss, crashes and hostile input."""
 
-from __future__ import annotations
-
 from functools import partial
 from random import Random
 

@@ -1,7 +1,5 @@
 """The example election follows the plugin contract and nominates the least busy server."""
 
-from __future__ import annotations
-
 import importlib.util
 import sys
 from functools import partial

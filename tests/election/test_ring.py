@@ -1,7 +1,5 @@
 """The ring election, hop by hop."""
 
-from __future__ import annotations
-
 from functools import partial
 from operator import itemgetter
 from random import Random

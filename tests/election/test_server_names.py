@@ -1,7 +1,5 @@
 """Elections know the servers' names."""
 
-from __future__ import annotations
-
 import runpy
 from pathlib import Path
 from random import Random

@@ -1,7 +1,5 @@
 """Fixtures that start `distinv web`, or run a script's `main` without Python's startup time."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

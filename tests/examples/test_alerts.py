@@ -1,7 +1,5 @@
 """Tests of the alert rules in examples/deploy/alerts.yaml, evaluated by promtool."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Small runs of the benchmarks, which check the structure of their results."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Tests that the examples' checker, `Books`, detects every kind of wrong result."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import AsyncIterator
 from pathlib import Path

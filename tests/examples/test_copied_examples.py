@@ -1,7 +1,5 @@
 """Tests that each short example works when it is copied alone into an empty directory."""
 
-from __future__ import annotations
-
 import ast
 import os
 import re

@@ -1,7 +1,5 @@
 """Tests that the files in examples/deploy match distinv and pass their tools' validation."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -3,8 +3,6 @@
 After every test, one run of the reconciler must make money, orders and stock agree.
 """
 
-from __future__ import annotations
-
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """Small runs of every scenario, with real server processes."""
 
-from __future__ import annotations
-
 import json
 import os
 import secrets

@@ -1,7 +1,5 @@
 """The examples in `examples/clients`, with clients generated from a running `distinv web`."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The files in examples/deploy/backup keep good backups, and report every other outcome."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """Tests of how the reference client handles each possible outcome of a call."""
 
-from __future__ import annotations
-
 import sys
 from argparse import Namespace
 from collections.abc import Iterator

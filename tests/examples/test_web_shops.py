@@ -1,7 +1,5 @@
 """Tests of the FastAPI example. The manual includes these tests."""
 
-from __future__ import annotations
-
 from contextlib import asynccontextmanager
 from pathlib import Path
 

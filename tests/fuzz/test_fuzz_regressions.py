@@ -1,7 +1,5 @@
 """Regression tests for bugs found by fuzzing. Each test uses a minimal input."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from typing import Any
 

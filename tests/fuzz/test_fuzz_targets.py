@@ -1,7 +1,5 @@
 """Tests of the fuzzer, including a short campaign against every target."""
 
-from __future__ import annotations
-
 import ast
 import re
 import tracemalloc

@@ -8,8 +8,6 @@ The quick suite runs only the store and the first other way in.
 The servers run production code with real files, in virtual time. `machinery/` explains how.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import closing

@@ -1,7 +1,5 @@
 """A power failure leaves the old or the new version of a file, and the new one once it is saved."""
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Callable
 from pathlib import Path

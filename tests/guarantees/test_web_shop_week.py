@@ -1,7 +1,5 @@
 """A web shop imports its orders every night, and its staff count everything for four hours."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """An item or location can be deleted as soon as its last backorder has ended."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -3,8 +3,6 @@
 Each test covers a bug that could stop every server of a cluster or make one server diverge.
 """
 
-from __future__ import annotations
-
 import pytest
 from support.inventory.inventory_kit import VOTERS, CheckedStore, Log
 

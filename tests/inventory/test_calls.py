@@ -1,7 +1,5 @@
 """Argument validation in the call builders, and decoding of their results."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from enum import StrEnum
 from typing import Any

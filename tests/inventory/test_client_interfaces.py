@@ -1,9 +1,8 @@
 """The async client, sync client and store all have the same methods."""
 
-from __future__ import annotations
-
 import inspect
 import pkgutil
+from annotationlib import Format, get_annotations
 from functools import wraps
 from typing import Any, TypeAlias, get_type_hints
 from unittest.mock import create_autospec
@@ -48,7 +47,9 @@ def shape(function: Any) -> list[Parameter]:
 
 def returns(face: type, method: Any) -> str:
     """Return a method's return type, in its blocking form."""
-    annotation = str(method.__annotations__["return"]).removeprefix("Abstract")
+    annotation = str(get_annotations(method, format=Format.STRING)["return"]).removeprefix(
+        "Abstract"
+    )
     return annotation.removeprefix("Async") if face is ASYNC else annotation
 
 
@@ -70,7 +71,9 @@ def test_method_matches_the_async_client_and_is_documented(face: type, name: str
 def test_only_the_async_client_has_async_methods(face: type) -> None:
     for name in sorted(PUBLIC):
         method = getattr(face, name)
-        iterates = str(method.__annotations__["return"]).startswith(("Async", "AbstractAsync"))
+        iterates = str(get_annotations(method, format=Format.STRING)["return"]).startswith(
+            ("Async", "AbstractAsync")
+        )
         waits = inspect.iscoroutinefunction(method) or iterates
         assert waits == (face is ASYNC), name
 
@@ -96,7 +99,7 @@ def test_every_command_builder_is_exported() -> None:
         name
         for module in [calls, *(pkgutil.resolve_name(topic.name) for topic in topics)]
         for name, each in inspect.getmembers(module, inspect.isfunction)
-        if each.__annotations__.get("options") == "Unpack[CommandOptions]"
+        if get_annotations(each, format=Format.STRING).get("options") == "Unpack[CommandOptions]"
     }
     assert builders == calls.BUILDERS.keys() == {*distinv.calls.__all__} - {"Call"}
 

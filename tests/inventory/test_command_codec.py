@@ -1,7 +1,5 @@
 """Decoding of commands and queries. Invalid input may raise only InvalidRequest."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

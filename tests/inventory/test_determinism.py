@@ -1,7 +1,5 @@
 """The same log produces byte-identical results in every process."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

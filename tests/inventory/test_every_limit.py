@@ -1,7 +1,5 @@
 """Every shared limit can be lowered and raised, and each change takes effect or is refused."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from pathlib import Path

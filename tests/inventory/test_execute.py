@@ -1,7 +1,5 @@
 """`execute` applies several operations atomically, or raises the first rejection."""
 
-from __future__ import annotations
-
 import pytest
 from support.inventory.inventory_kit import CheckedStore
 

@@ -1,7 +1,5 @@
 """`has_client_data` counts accepted commands, and below protocol 4 also sessions and rejections."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Idempotency keys last until their history is archived, unless a limit gives them an expiry."""
 
-from __future__ import annotations
-
 import math
 import sqlite3
 from contextlib import closing

@@ -1,7 +1,5 @@
 """A command with an explicit idempotency key takes effect at most once."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing
 from pathlib import Path

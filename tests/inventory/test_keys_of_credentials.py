@@ -1,7 +1,5 @@
 """A credential cannot replay the idempotency key of another, unless distinv has derived the key."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

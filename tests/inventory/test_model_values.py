@@ -1,7 +1,5 @@
 """The public value classes: items, levels, pages and receipts."""
 
-from __future__ import annotations
-
 import pickle
 from collections.abc import Callable
 from copy import copy

@@ -1,7 +1,5 @@
 """Rights and location restrictions of credentials, and revocation of their names."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

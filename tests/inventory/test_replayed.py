@@ -1,7 +1,5 @@
 """A retry with a known key is marked as replayed, and reports the current state."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

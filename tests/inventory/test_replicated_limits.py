@@ -1,7 +1,5 @@
 """Limits that affect outcomes come from the log, regardless of a server's configuration."""
 
-from __future__ import annotations
-
 import math
 
 import pytest

@@ -1,7 +1,5 @@
 """`resolve(key)` looks up the outcome of a command whose reply was lost."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

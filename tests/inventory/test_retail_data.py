@@ -1,7 +1,5 @@
 """Converting a retailer's invoices to stock movements, with sample data and real data."""
 
-from __future__ import annotations
-
 import csv
 import gzip
 import sys

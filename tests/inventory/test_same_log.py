@@ -1,7 +1,5 @@
 """The same log gives the same results, regardless of a server's flushes, reads and caches."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 from random import Random

@@ -1,7 +1,5 @@
 """Session commands apply exactly once and in order, and only executed commands get a seq."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 from support.inventory.inventory_kit import DAY_US, Log, outcome

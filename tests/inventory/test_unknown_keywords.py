@@ -1,7 +1,5 @@
 """No method silently ignores an unknown keyword argument."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable
 from typing import Any

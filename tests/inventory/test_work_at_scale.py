@@ -4,8 +4,6 @@ Every case runs on two freshly opened stores. Both have the same MUG items, but 
 times the other items, locations, reservations, stocktakes and history.
 """
 
-from __future__ import annotations
-
 import shutil
 from collections import Counter
 from pathlib import Path

@@ -5,8 +5,6 @@ tests cover the mechanisms specific to `group`, and check the invariants of send
 after every step.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from functools import partial

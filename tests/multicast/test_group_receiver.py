@@ -1,7 +1,5 @@
 """The receiver of the `group` strategy, frame by frame."""
 
-from __future__ import annotations
-
 from random import Random
 
 from distinv.config import Limits, Timing

@@ -1,7 +1,5 @@
 """The sender of the `group` strategy, frame by frame."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from random import Random
 

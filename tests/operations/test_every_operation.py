@@ -4,8 +4,6 @@ The examples come from the reference model. An operation's actual effects are re
 and compared with its declaration.
 """
 
-from __future__ import annotations
-
 import re
 from contextlib import AsyncExitStack, asynccontextmanager
 from functools import cache

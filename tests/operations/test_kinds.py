@@ -1,7 +1,5 @@
 """Lists of effect kinds that cannot be derived from the declarations must stay complete."""
 
-from __future__ import annotations
-
 from distinv import InventoryStore
 from distinv.files.booking.marks import _IMPORTED
 from distinv.files.reading.import_rows import FILE_KINDS, ImportRow, kind_of

@@ -1,7 +1,5 @@
 """Run the tests on asyncio and trio with a virtual clock, so that timeouts take no real time."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

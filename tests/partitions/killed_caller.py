@@ -1,7 +1,5 @@
 """Run the `distinv` CLI and kill it after STEPS commands: `killed_caller.py STEPS ARGUMENTS…`."""
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

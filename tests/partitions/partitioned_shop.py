@@ -1,7 +1,5 @@
 """Test helpers: three in-memory partitions, and a hook that runs between the steps of a call."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 from typing import Any

@@ -1,7 +1,5 @@
 """Other clients automatically finish the orders of a crashed caller."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any

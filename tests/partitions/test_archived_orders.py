@@ -1,7 +1,5 @@
 """Archiving a partition never makes an interrupted order end with the wrong outcome."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import anyio

@@ -1,7 +1,5 @@
 """Clients of one cluster and of partitions accept UUIDs, timedeltas and receipts."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from uuid import UUID
 

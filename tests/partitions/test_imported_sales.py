@@ -1,7 +1,5 @@
 """Unnumbered sales and unlisted items in a partitioned inventory."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

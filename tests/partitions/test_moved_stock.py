@@ -1,7 +1,5 @@
 """Splitting and merging an inventory duplicates neither items nor sales."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

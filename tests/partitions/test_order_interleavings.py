@@ -4,8 +4,6 @@ Each partition is the real state machine behind a simulated, seeded network. To 
 `python tests/partitions/test_order_interleavings.py FIRST LAST`.
 """
 
-from __future__ import annotations
-
 import sys
 from collections import Counter
 from collections.abc import Callable
@@ -135,7 +133,7 @@ class Run:
                 await PartitionedOrder(self.connect(network, self.faults), ships, key).sell()
                 assert self.sold(reference) == self.orders[reference]
                 reported = "sold"
-            except (Unavailable, InsufficientStock):
+            except Unavailable, InsufficientStock:
                 reported = "no"
             except IdempotencyKeyReused:
                 assert key == "shared"

@@ -1,7 +1,5 @@
 """The result and side effects of a multi-partition call after a retry, timeout or failover."""
 
-from __future__ import annotations
-
 from contextlib import AsyncExitStack
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The partition hash is stable, and a client with a different list of partitions is rejected."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
 from typing import Any

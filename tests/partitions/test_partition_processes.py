@@ -1,7 +1,5 @@
 """Partitions as real server processes, with killed callers, the CLI and the blocking client."""
 
-from __future__ import annotations
-
 import json
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """Stock at a date across partitions."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any

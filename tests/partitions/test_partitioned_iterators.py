@@ -1,7 +1,5 @@
 """Iterators merge the partitions, and end even if their loop adds rows to any of them."""
 
-from __future__ import annotations
-
 import pytest
 from partitioned_shop import ORDER, SKUS, A, stocked
 

@@ -1,7 +1,5 @@
 """Retries of a multi-partition command keep raising OutcomeUnknown until its outcome is known."""
 
-from __future__ import annotations
-
 import anyio
 import pytest
 from partitioned_shop import ORDER, SOLD, A, C, before, client_of, cut, stock, stocked

@@ -1,7 +1,5 @@
 """A partitioned inventory has no kits, because their parts could be in other partitions."""
 
-from __future__ import annotations
-
 import pytest
 from partitioned_shop import A, C, stocked
 

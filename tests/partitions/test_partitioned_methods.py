@@ -1,7 +1,5 @@
 """PartitionedClient apart from orders: updates, reservations, lists, watches and files."""
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Overlapping imports of orders, with real clients."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Order changes, backorders, returns, late movements and barcodes with partitions."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from typing import Any
 

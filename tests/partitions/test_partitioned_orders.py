@@ -1,7 +1,5 @@
 """Multi-partition orders against complete in-memory servers."""
 
-from __future__ import annotations
-
 import anyio
 import pytest
 from partitioned_shop import (

@@ -1,7 +1,5 @@
 """Returns to a supplier across partitions."""
 
-from __future__ import annotations
-
 import pytest
 from partitioned_shop import A, B, stocked
 

@@ -1,7 +1,5 @@
 """Movements that have happened stay in one partition, and other commands respect shortfalls."""
 
-from __future__ import annotations
-
 import pytest
 from partitioned_shop import ORDER, UNSOLD, A, C, on_one_loop, stock, stocked
 

@@ -1,7 +1,5 @@
 """The router's list of the operations that create a reservation."""
 
-from __future__ import annotations
-
 from distinv.inventory.protocol.commands import OPERATION_SINCE
 from distinv.partitions.routing import RESERVING
 

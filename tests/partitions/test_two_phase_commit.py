@@ -1,7 +1,5 @@
 """The order of the steps that sell an order: rules 2 to 4 of `partitions/finishing.py`."""
 
-from __future__ import annotations
-
 import pytest
 from partitioned_shop import ORDER, SOLD, UNSOLD, A, B, C, before, on_one_loop, stock, stocked
 

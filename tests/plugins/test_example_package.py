@@ -1,7 +1,5 @@
 """The example election plugin, installed as a package and loaded through its entry point."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Every kind of plugin is checked against its interface, and later failures are reported."""
 
-from __future__ import annotations
-
 import functools
 import inspect
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """A plugin's method that returns None gets an error that shows the right result."""
 
-from __future__ import annotations
-
 from contextlib import AsyncExitStack, closing
 from pathlib import Path
 from types import SimpleNamespace

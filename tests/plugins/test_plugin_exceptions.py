@@ -1,7 +1,5 @@
 """A plugin's exception fails every kind of trial, and its author sees the traceback."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Plugin discovery, and one-line errors for invalid plugins."""
 
-from __future__ import annotations
-
 import os
 import sys
 import tempfile

@@ -1,7 +1,5 @@
 """Plugins of every kind. The one at the place that $TYPO names raises AttributeError."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from threading import Thread

@@ -3,8 +3,6 @@
 The arguments are the name of the cluster and the address of a `later_server`.
 """
 
-from __future__ import annotations
-
 import sys
 from collections import Counter
 from contextlib import AsyncExitStack

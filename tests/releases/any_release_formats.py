@@ -3,8 +3,6 @@
 A format maps the name of a type to its members: a union's structs by tag, or a struct's fields.
 """
 
-from __future__ import annotations
-
 import json
 from importlib import import_module
 from pathlib import Path

@@ -3,8 +3,6 @@
 It reads a list of logs from standard input, and prints one line for each.
 """
 
-from __future__ import annotations
-
 import sys
 from contextlib import closing
 from hashlib import sha256

@@ -4,8 +4,6 @@ The arguments are the name of the cluster and the address of a server. Each line
 list of a function's name and its arguments. Each line of output is a result, or an error.
 """
 
-from __future__ import annotations
-
 import csv
 import json
 import sys

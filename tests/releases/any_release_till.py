@@ -4,8 +4,6 @@ The arguments are the name of the cluster and the addresses of its servers. Each
 JSON list of a function's name and its arguments. Each line of output is a result.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 from collections import Counter

@@ -1,7 +1,5 @@
 """Seeded import jobs in nine languages, with columns and subheadings that leave the stock alone."""
 
-from __future__ import annotations
-
 import csv
 import io
 import tomllib

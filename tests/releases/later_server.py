@@ -5,8 +5,6 @@ allowed to have a new kind gets one, plus a subject of a new type if it had no s
 reservation with the reference "waiting" is reported in a new state.
 """
 
-from __future__ import annotations
-
 import ast
 import runpy
 import sys

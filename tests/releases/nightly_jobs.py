@@ -4,8 +4,6 @@ A job first decides what happens to the goods, and then writes that down. The ri
 therefore known without the importer.
 """
 
-from __future__ import annotations
-
 import csv
 import io
 import json

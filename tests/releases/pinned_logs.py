@@ -6,8 +6,6 @@ or remove a log of a released protocol. To pin a new protocol, run:
     PYTHONPATH=tests python tests/releases/pinned_logs.py N
 """
 
-from __future__ import annotations
-
 import lzma
 import sys
 from pathlib import Path

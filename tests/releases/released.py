@@ -1,7 +1,5 @@
 """The released versions, and their sources from the git history."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from pathlib import Path
@@ -42,7 +40,7 @@ def extract(commit: str, directories: pytest.TempPathFactory) -> Path:
     command = ["git", "-C", REPOSITORY, "archive", commit, "distinv"]
     try:
         archive = subprocess.run(command, capture_output=True, check=True).stdout
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         problem = f"commit {commit} is not in the git history"
         if os.environ.get("DISTINV_NEEDS_HISTORY"):
             pytest.fail(f"{problem}; use a full clone, or run `git fetch --unshallow`")

@@ -6,8 +6,6 @@ and that an extra column or a subheading does not matter. Any other stop is a fa
 Set DISTINV_NIGHTLY_SEEDS=0:300 to run more jobs, and pass `-s` to see how many were right.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

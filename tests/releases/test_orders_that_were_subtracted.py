@@ -1,7 +1,5 @@
 """The orders that release 1.1 has subtracted while their goods waited stay right."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

@@ -3,8 +3,6 @@
 A server may meet such entries at any time: in its own journal, from its leader or in a shared log.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

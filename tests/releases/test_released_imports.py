@@ -1,7 +1,5 @@
 """Nothing that release 1.1 has imported is booked again."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from datetime import UTC, datetime

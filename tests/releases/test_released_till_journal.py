@@ -1,7 +1,5 @@
 """A released till's journal opens whole."""
 
-from __future__ import annotations
-
 import json
 import sqlite3
 from contextlib import closing

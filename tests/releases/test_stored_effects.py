@@ -3,8 +3,6 @@
 The checksums are those of release 0.8. Never edit one: servers of two releases would diverge.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing
 from zlib import crc32

@@ -3,8 +3,6 @@
 A round trip cannot notice a change that affects both the writer and the reader.
 """
 
-from __future__ import annotations
-
 import tomllib
 
 import msgspec

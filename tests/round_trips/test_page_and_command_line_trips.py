@@ -1,7 +1,5 @@
 """The page, the command line, warnings and partitions do not wait for the servers row by row."""
 
-from __future__ import annotations
-
 import sys
 from argparse import Namespace
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """A till's backlog costs at most 0.2 round trips per receipt, including the till's start."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from math import ceil
 

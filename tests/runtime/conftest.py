@@ -1,7 +1,5 @@
 """Fixtures for tests of complete clusters."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

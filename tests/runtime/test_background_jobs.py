@@ -1,7 +1,5 @@
 """Background jobs run one per kind at a time, and concurrent requests share a run."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from itertools import count
 from typing import Any

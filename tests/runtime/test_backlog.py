@@ -1,7 +1,5 @@
 """A backup contains everything that its server has applied, and nothing uncommitted."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import time

@@ -1,7 +1,5 @@
 """Which of a journal's entries count as committed, and what the user is told about the others."""
 
-from __future__ import annotations
-
 from contextlib import closing
 
 import pytest

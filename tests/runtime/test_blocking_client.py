@@ -1,7 +1,5 @@
 """The blocking client works from any thread or process, without a visible event loop."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections.abc import Callable, Iterator

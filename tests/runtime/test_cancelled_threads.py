@@ -1,7 +1,5 @@
 """Nothing is closed while a worker thread uses it, however its task ends."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from concurrent.futures import Future

@@ -1,7 +1,5 @@
 """`check_commits` end to end, with the built-in log and with a shared log."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

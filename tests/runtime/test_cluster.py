@@ -1,7 +1,5 @@
 """Three servers and their clients in one event loop, on an in-memory network."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Sequence
 from pathlib import Path

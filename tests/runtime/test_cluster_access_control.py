@@ -1,7 +1,5 @@
 """Credentials, revocations and key rotation, tested end to end."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Known pitfalls that can only be tested with data directories and a complete cluster."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

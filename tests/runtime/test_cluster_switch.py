@@ -1,7 +1,5 @@
 """`InventoryClient.switch` on servers with real files."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any

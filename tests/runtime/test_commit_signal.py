@@ -1,7 +1,5 @@
 """`CommitSignal` never loses a notification from the storage thread."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 

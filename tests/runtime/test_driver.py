@@ -1,7 +1,5 @@
 """The driver in isolation, with a stub engine that records its calls."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Iterable, Sequence
 from threading import Event

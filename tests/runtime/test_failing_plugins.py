@@ -1,7 +1,5 @@
 """A failing plugin only causes delays. The server keeps running and logs a traceback."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Trio in guest mode on an asyncio loop, as a GUI program might use it."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from pathlib import Path

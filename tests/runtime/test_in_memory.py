@@ -1,7 +1,5 @@
 """`StorageInline` behaves like the storage thread, but commits synchronously."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import pytest

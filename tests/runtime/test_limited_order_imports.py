@@ -1,7 +1,5 @@
 """A credential that may only sell, or only at one location, can still import its orders."""
 
-from __future__ import annotations
-
 import pytest
 from support.file_cluster import FileCluster, running
 

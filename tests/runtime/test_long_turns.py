@@ -1,7 +1,5 @@
 """Real drivers and stores, on a clock that jumps whenever SQLite reports work."""
 
-from __future__ import annotations
-
 from collections import Counter
 from types import SimpleNamespace
 from typing import Any

@@ -1,7 +1,5 @@
 """A shared log watches no copies, so a server must not accept `never_vote` in silence."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

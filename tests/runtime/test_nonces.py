@@ -1,7 +1,5 @@
 """Nonces stay unique even if two processes choose the same boot id, and so the same subkey."""
 
-from __future__ import annotations
-
 import pytest
 
 from distinv import new_key

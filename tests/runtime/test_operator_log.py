@@ -1,7 +1,5 @@
 """The log says when a server founds a cluster, when a voter is lost, and why there is no leader."""
 
-from __future__ import annotations
-
 from logging import INFO, WARNING
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Many callers change, ship, cancel and return the same orders while the leader is killed."""
 
-from __future__ import annotations
-
 from collections import Counter
 from contextlib import AsyncExitStack, suppress
 from random import Random

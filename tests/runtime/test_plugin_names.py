@@ -1,7 +1,5 @@
 """The names under which a server reports its election and multicast."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """`ServerProcesses`, which starts servers for application tests and benchmarks."""
 
-from __future__ import annotations
-
 import os
 import signal
 from pathlib import Path

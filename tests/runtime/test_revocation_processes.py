@@ -1,7 +1,5 @@
 """A revocation during which the leader is killed, verified against the servers' journals."""
 
-from __future__ import annotations
-
 from contextlib import closing, suppress
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Parsing and validation of user-supplied settings."""
 
-from __future__ import annotations
-
 import socket
 
 import pytest

@@ -1,7 +1,5 @@
 """Python runs signal handlers inside SQLite's callbacks. Their exceptions must reach the caller."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from contextlib import closing, contextmanager

@@ -1,7 +1,5 @@
 """Startup failures: each produces a clear one-line error and changes nothing."""
 
-from __future__ import annotations
-
 import shutil
 import sqlite3
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Servers and clients on uvloop, whose timers differ from asyncio's."""
 
-from __future__ import annotations
-
 from contextlib import closing
 
 import anyio

@@ -1,7 +1,5 @@
 """A copy behind a slow line receives each entry about once, and leaves room for the tills."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

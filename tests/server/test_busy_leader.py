@@ -1,7 +1,5 @@
 """A leader in a long turn keeps its followers and clients, but only while it works."""
 
-from __future__ import annotations
-
 import pytest
 from support.server.virtual_cluster import MS, VirtualCluster
 

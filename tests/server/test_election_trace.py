@@ -1,7 +1,5 @@
 """The debug log of elections, on whole servers in virtual time."""
 
-from __future__ import annotations
-
 from itertools import count
 
 import pytest

@@ -1,7 +1,5 @@
 """Engine behavior that cannot be tested on its components in isolation."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from random import Random
 from typing import Any

@@ -1,7 +1,5 @@
 """Known pitfalls that a complete server must handle."""
 
-from __future__ import annotations
-
 import pytest
 from support.server.virtual_cluster import log_of, new_network, start
 

@@ -1,7 +1,5 @@
 """A fallback that keeps doing a plugin's work names it in the log. Built-in plugins need none."""
 
-from __future__ import annotations
-
 import cProfile
 import pstats
 from collections.abc import Sequence

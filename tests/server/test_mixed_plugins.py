@@ -3,8 +3,6 @@
 The leader passes a follower to its multicast strategy only if the follower uses the same one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 import pytest

@@ -1,7 +1,5 @@
 """If a multicast strategy fails in any way, the server continues over its links."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A client switches servers as soon as its current server reports that it is partitioned."""
 
-from __future__ import annotations
-
 import pytest
 from support.server.virtual_cluster import VirtualCluster, level_of, status
 from support.sweeps import sweep

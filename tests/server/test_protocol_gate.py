@@ -5,8 +5,6 @@ has never seen is not reported as too old: either the client retries, or the err
 server does not answer.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """A cluster makes progress on large messages, even if `link_queue_bytes` is far smaller."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

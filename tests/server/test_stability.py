@@ -1,7 +1,5 @@
 """Mapping log acknowledgements to the multicast messages that they cover."""
 
-from __future__ import annotations
-
 from distinv.entry import ORIGIN, Ballot, Entry, EntryKind, NodeId
 from distinv.server.log.multicaster import Stability
 from distinv.wire.messages import Append, AppendAck

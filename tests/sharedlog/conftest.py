@@ -1,7 +1,5 @@
 """One PostgreSQL server and one NATS server, shared by all tests that inject no faults."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """The order in which the addresses of a host name are tried."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

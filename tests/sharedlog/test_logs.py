@@ -1,7 +1,5 @@
 """The three log implementations pass the conformance suite, and broken ones fail it."""
 
-from __future__ import annotations
-
 import pytest
 from anyio.lowlevel import RunVar
 

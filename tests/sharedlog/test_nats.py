@@ -1,7 +1,5 @@
 """NATS-specific behavior of the shared log: logins, stream settings and lost streams."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import secrets

@@ -1,7 +1,5 @@
 """PostgreSQL-specific behavior of the shared log: logins, migrations and unreplicated commits."""
 
-from __future__ import annotations
-
 import logging
 import re
 import secrets

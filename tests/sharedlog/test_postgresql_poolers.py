@@ -1,7 +1,5 @@
 """The PostgreSQL log behind a connection pooler, simulated by a small proxy."""
 
-from __future__ import annotations
-
 import re
 import secrets
 from contextlib import aclosing, asynccontextmanager, suppress

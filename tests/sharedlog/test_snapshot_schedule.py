@@ -1,7 +1,5 @@
 """The rules by which a relay decides to save a snapshot, or to hold the log for a peer."""
 
-from __future__ import annotations
-
 from random import Random
 
 from distinv.config import Limits, Timing

@@ -1,7 +1,5 @@
 """Shared helpers for storage tests: small journals and fault-injecting file systems."""
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Callable
 from pathlib import Path

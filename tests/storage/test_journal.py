@@ -1,7 +1,5 @@
 """Tests specific to the journal: segments, large entries, and reads during commits."""
 
-from __future__ import annotations
-
 import os
 import struct
 import threading

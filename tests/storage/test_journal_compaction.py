@@ -1,7 +1,5 @@
 """Tests that compaction deletes obsolete segments and nothing else."""
 
-from __future__ import annotations
-
 import errno
 import os
 from concurrent.futures import wait

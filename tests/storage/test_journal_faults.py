@@ -1,7 +1,5 @@
 """Tests that disk faults, lock conflicts and bad formats stop the journal with a clear error."""
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Tests that a process killed while committing loses no acknowledged data."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

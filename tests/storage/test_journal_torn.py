@@ -1,7 +1,5 @@
 """Tests of torn writes, in which only some of a commit's sectors reach the disk."""
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests that journals in format version 1 are read, and then continued in version 2."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import msgspec

@@ -1,7 +1,5 @@
 """Tests of the errors raised when a data directory or store cannot be locked."""
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os

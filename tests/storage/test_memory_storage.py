@@ -1,7 +1,5 @@
 """Tests of MemoryStorage's two-step commit and of its fault injection."""
 
-from __future__ import annotations
-
 import pytest
 
 from distinv.entry import NO_BALLOT, Ballot

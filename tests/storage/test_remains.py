@@ -1,7 +1,5 @@
 """A damaged journal yields exactly what was written, or admits that something may be lost."""
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Tests of the Storage contract, run against both built-in storages."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from pathlib import Path
 

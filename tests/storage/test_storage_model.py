@@ -1,7 +1,5 @@
 """A stateful test that the journal and MemoryStorage agree after any commits and crashes."""
 
-from __future__ import annotations
-
 import tempfile
 from pathlib import Path
 

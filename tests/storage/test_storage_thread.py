@@ -3,8 +3,6 @@
 Commits block until the test releases them, so no test has to sleep.
 """
 
-from __future__ import annotations
-
 import queue
 import threading
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Tests of reading the end of a journal without holding its lock."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A server with daily backups, and a clock that the tests move."""
 
-from __future__ import annotations
-
 from contextlib import asynccontextmanager
 from datetime import UTC, datetime, timedelta
 

@@ -1,7 +1,5 @@
 """Multicasts that pass each message from peer to peer. They use only the interface of 0.7."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 

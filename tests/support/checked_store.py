@@ -1,10 +1,8 @@
 """A store that checks itself after each command, and a clock that the test advances."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import datetime
-from typing import Any, TypeVar
+from typing import Any
 
 from distinv.api.backend import backend_of
 from distinv.api.blocking import run_now
@@ -13,8 +11,6 @@ from distinv.config import SECOND, Limits
 from distinv.errors import DistinvError
 from distinv.model import Level, Receipt, datetime_of
 from distinv.store.inventory_store import InventoryStore
-
-T = TypeVar("T")
 
 START_US = 1_700_000_000_000_000
 DAY_US = 24 * 3600 * 1_000_000
@@ -73,7 +69,7 @@ class CheckedStore(ClockedStore):
     def catalogue(self) -> tuple[Any, ...]:
         return self.list_items(limit=1_000).items, self.list_locations()
 
-    def _checked(self, send: Callable[..., T], call: Call[T], timeout: float | None) -> T:
+    def _checked[T](self, send: Callable[..., T], call: Call[T], timeout: float | None) -> T:
         seq, stock, catalogue = self.seq, self.stock(), self.catalogue()
         try:
             value = send(call, timeout)

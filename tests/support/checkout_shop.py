@@ -1,7 +1,5 @@
 """A clock and other helpers for the tests of `Checkout` on a store."""
 
-from __future__ import annotations
-
 from distinv import OrderStatus
 from distinv.model import datetime_of
 from support.inventory.archiving import archive_up_to, last_command

@@ -1,7 +1,5 @@
 """Configurations and ports for servers that tests start."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from distinv import Config, Timing

@@ -21,7 +21,7 @@ class DatedShop(InventoryStore):
         self.put_item("MUG")
         self.receive({"MUG": 20})
 
-    def at(self, number: float) -> "DatedShop":
+    def at(self, number: float) -> DatedShop:
         """Advance the clock to an hour."""
         self._hour = number
         return self

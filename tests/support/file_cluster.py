@@ -4,8 +4,6 @@ The test starts and stops each server itself. If it needs no files, `distinv.tes
 is simpler.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Iterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path

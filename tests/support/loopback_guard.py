@@ -1,7 +1,5 @@
 """An audit hook that keeps the tests from addressing hosts that they have not set up."""
 
-from __future__ import annotations
-
 import errno
 import os
 import socket

@@ -4,8 +4,6 @@ Its calls are lost, repeated or late. Counts, returns, undone shipments, archive
 in between. After each run of the reconciler, an order either has an error or agrees with the shop.
 """
 
-from __future__ import annotations
-
 import random
 import shutil
 from collections import Counter
@@ -138,7 +136,7 @@ class RandomShop:
         self.is_flaky = True
         try:
             call()
-        except* (InsufficientStock, ReservationClosed, UnknownReservation, OutcomeUnknown):
+        except* InsufficientStock, ReservationClosed, UnknownReservation, OutcomeUnknown:
             pass
         self.is_flaky = False
 

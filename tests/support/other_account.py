@@ -1,7 +1,5 @@
 """Sockets that belong to another account of this machine. Only root can create them."""
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Answer the question about `paid` in tests whose goods leave the moment they are paid for."""
 
-from __future__ import annotations
-
 import pytest
 
 from distinv.files.orders import shipping, stages

@@ -4,8 +4,6 @@ The shop names each parcel's location and time. Parcels leave from wherever the 
 and the delivery notes are entered late and in any order. Once all are in, books and shelf agree.
 """
 
-from __future__ import annotations
-
 import random
 import shutil
 from collections import Counter

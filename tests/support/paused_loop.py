@@ -4,20 +4,15 @@ Patches and work counters apply to all threads. If a session fixture left its ev
 the loop and its clients would sooner or later wake up during an unrelated test.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import AbstractAsyncContextManager, contextmanager
 from threading import Event
-from typing import TypeVar
 
 from anyio.from_thread import start_blocking_portal
 
-T = TypeVar("T")
-
 
 @contextmanager
-def on_paused_loop(manager: AbstractAsyncContextManager[T]) -> Iterator[T]:
+def on_paused_loop[T](manager: AbstractAsyncContextManager[T]) -> Iterator[T]:
     """Enter and exit `manager` on an event loop that stands still in between."""
     paused = Event()
     resumed = Event()

@@ -1,7 +1,5 @@
 """Wait for a condition, without assuming how long it takes to become true."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from inspect import isawaitable

@@ -1,17 +1,12 @@
 """Set up a store once and copy it for each test, which is several times faster."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import cache
-from typing import TypeVar
 
 from distinv import InventoryStore
 
-Store = TypeVar("Store", bound=InventoryStore)
 
-
-def prepared(store: Store, set_up: Callable[[Store], object]) -> Store:
+def prepared[Store: InventoryStore](store: Store, set_up: Callable[[Store], object]) -> Store:
     """Fill an unused in-memory store with the result of `set_up`, and return it.
 
     `set_up` runs only once, on a store of the same class with default arguments. It must not create
@@ -21,12 +16,12 @@ def prepared(store: Store, set_up: Callable[[Store], object]) -> Store:
 
 
 @cache
-def _original(kind: type[Store], set_up: Callable[[Store], object]) -> Store:
+def _original[Store: InventoryStore](kind: type[Store], set_up: Callable[[Store], object]) -> Store:
     set_up(store := kind())
     return store
 
 
-def copy_store(source: InventoryStore, target: Store) -> Store:
+def copy_store[Store: InventoryStore](source: InventoryStore, target: Store) -> Store:
     """Make an unused in-memory store continue from the state and session of `source`."""
     machine = target.machine
     assert (machine.path, machine.seq, machine.limits) == (":memory:", 0, source.machine.limits)

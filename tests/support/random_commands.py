@@ -1,7 +1,5 @@
 """Random commands on a tiny catalog, for tests that compare two views of the same history."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 from typing import Any

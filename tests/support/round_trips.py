@@ -9,8 +9,6 @@ Mark the test with `pytest.mark.anyio`. In `tests/round_trips/`, it then runs in
 `cluster.blocking_client()` can be measured too, but its round trips take real time.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager

@@ -4,8 +4,6 @@ The model predicts every rejection. It leaves out the undoing of a count across 
 `set_on_hand`, which the servers may reject as uncertain.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import product

@@ -4,8 +4,6 @@ The stock is the level's events, added up in the order of time. The model has no
 covers nor pays off anything: the shortfall is what the stock lacks for the reservations.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass, field
 from operator import attrgetter

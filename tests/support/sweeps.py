@@ -14,8 +14,6 @@ Every other value that is written out in a test is in every sample, so a case th
 always runs.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import subprocess
@@ -106,7 +104,7 @@ def pytest_configure(config: pytest.Config) -> None:
 @pytest.hookimpl(wrapper=True)
 def pytest_collection_modifyitems(
     config: pytest.Config, items: list[pytest.Item]
-) -> Generator[None, None, None]:
+) -> Generator[None]:
     if config.option.sample != "all":
         draw = _costly_sample_of if config.option.markexpr == _COSTLY_MARKS else _sample_of
         sample = draw(items, config.option.sample)
@@ -125,7 +123,7 @@ def _commit(config: pytest.Config) -> str:
     command = ["git", "-C", repository, "rev-parse", "HEAD"]
     try:
         return subprocess.run(command, capture_output=True, check=True, text=True).stdout[:8]
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         return "0"
 
 

@@ -1,7 +1,5 @@
 """A shop for the tests of `Till`: a store with a manual clock, behind an unreliable connection."""
 
-from __future__ import annotations
-
 import shutil
 
 from msgspec.structs import replace

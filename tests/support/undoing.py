@@ -1,7 +1,5 @@
 """Run `distinv undo` on a store, read its outcome, and archive the history without a file."""
 
-from __future__ import annotations
-
 from distinv.api import calls
 from distinv.api.backend import backend_of
 from distinv.api.blocking import run_now

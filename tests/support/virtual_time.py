@@ -5,8 +5,6 @@ working, so a slow disk or a busy machine causes no timeouts or elections. To us
 fixture `virtual_time` from a test file's `anyio_backend` fixture.
 """
 
-from __future__ import annotations
-
 import selectors
 from collections.abc import AsyncIterator, Callable
 from typing import Any

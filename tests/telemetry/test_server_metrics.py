@@ -1,7 +1,5 @@
 """Observer events, and the metrics and health checks derived from them."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import socket

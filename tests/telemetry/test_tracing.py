@@ -1,7 +1,5 @@
 """Tracing of a command from the application's span to the leader's disk."""
 
-from __future__ import annotations
-
 import pytest
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor

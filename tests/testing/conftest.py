@@ -1,7 +1,5 @@
 """Configuration for the tests of `distinv.testing`."""
 
-from __future__ import annotations
-
 import pytest
 
 COSTLY = {

@@ -5,8 +5,6 @@ the body, and the body. A truncated frame is a torn commit, and a complete frame
 checksum is corruption.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 from collections.abc import Sequence

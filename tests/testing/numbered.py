@@ -6,10 +6,7 @@ while, so that receivers also notice a missing final message. The sender tells e
 number to start from.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
-from typing import TypeAlias
 
 import msgspec
 from attrs import define, field
@@ -29,7 +26,7 @@ ROUND_US = 20_000
 ROUNDS = 20
 GROUP_BYTES_MAX = 900
 
-Actions: TypeAlias = Iterable[MulticastAction]
+type Actions = Iterable[MulticastAction]
 
 
 class Begin(msgspec.Struct, frozen=True, array_like=True, tag=1):

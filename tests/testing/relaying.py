@@ -1,7 +1,5 @@
 """A multicast that relays messages, and trusts every id that it reads from them."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from struct import Struct

@@ -1,7 +1,5 @@
 """Small simulator plans, for tests that must not depend on what a particular seed does."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from attrs import evolve

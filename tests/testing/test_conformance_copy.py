@@ -1,7 +1,5 @@
 """Tests of `copy_live`, which copies a directory while a storage thread renames files in it."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

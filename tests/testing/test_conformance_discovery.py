@@ -1,7 +1,5 @@
 """The built-in discovery plugins pass the suite, and each of its tests catches a broken plugin."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Sequence
 from typing import ClassVar

@@ -1,7 +1,5 @@
 """The built-in elections pass the suite, and each of its tests catches a broken plugin."""
 
-from __future__ import annotations
-
 import datetime
 import itertools
 import os

@@ -1,7 +1,5 @@
 """The built-in multicasts pass the suite, and each of its tests catches a broken plugin."""
 
-from __future__ import annotations
-
 import itertools
 import time
 from collections.abc import Iterable, Sequence

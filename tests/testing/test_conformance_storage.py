@@ -1,7 +1,5 @@
 """The built-in storages pass the suite, and each of its tests catches a broken plugin."""
 
-from __future__ import annotations
-
 import os
 import threading
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """The built-in transports pass the suite, and each of its tests catches a broken plugin."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import ClassVar
 

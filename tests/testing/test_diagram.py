@@ -1,7 +1,5 @@
 """Diagrams show what happened in a simulated run, and recording does not change the run."""
 
-from __future__ import annotations
-
 import re
 from functools import cache
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Reports of elections agree with the trace and the datagrams, and the comparison adds them up."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Simulated clusters whose multicast plugin fails at random, under loss, crashes and partitions."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

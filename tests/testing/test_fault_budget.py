@@ -1,7 +1,5 @@
 """The fault budget allows as many faults as possible while keeping progress possible."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from attrs import evolve

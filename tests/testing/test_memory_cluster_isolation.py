@@ -1,7 +1,5 @@
 """A `MemoryCluster` needs no real key, and its clients never turn to real servers."""
 
-from __future__ import annotations
-
 import pytest
 
 from distinv import ConfigError, new_key, sync

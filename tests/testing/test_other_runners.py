@@ -1,7 +1,5 @@
 """Without pytest's plugin, an application's tests are refused instead of reaching its server."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

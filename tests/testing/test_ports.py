@@ -1,7 +1,5 @@
 """Port reservation for servers that start later."""
 
-from __future__ import annotations
-
 import socket
 import subprocess
 import sys

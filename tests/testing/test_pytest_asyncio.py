@@ -1,7 +1,5 @@
 """The `distinv_cluster` fixture under pytest-asyncio."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

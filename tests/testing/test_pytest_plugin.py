@@ -1,7 +1,5 @@
 """`MemoryCluster`, the jumping clock and the pytest fixtures, as an application would use them."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

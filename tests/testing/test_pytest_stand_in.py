@@ -1,7 +1,5 @@
 """Under pytest, an application's tests never reach its real server."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The scripted schedules reach their scenarios, and the servers survive them."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

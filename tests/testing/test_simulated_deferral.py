@@ -1,7 +1,5 @@
 """The simulator exercises deferred apply and detects violations of its invariants."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

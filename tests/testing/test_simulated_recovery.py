@@ -1,7 +1,5 @@
 """The simulator checks that a cluster returns to full strength, and harms no intact store."""
 
-from __future__ import annotations
-
 import pytest
 from small_plans import MS, RECOVERY_BUGS, calm_plan
 from support.sweeps import sweep

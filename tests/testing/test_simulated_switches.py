@@ -1,7 +1,5 @@
 """Simulated clusters switch their plugins, and the checks notice a wrong result."""
 
-from __future__ import annotations
-
 import pytest
 from attrs import evolve
 from small_plans import MS, calm_plan

@@ -1,7 +1,5 @@
 """The simulator passes on the real code and detects injected bugs."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

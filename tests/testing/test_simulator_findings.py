@@ -1,7 +1,5 @@
 """Minimal regression tests for store and watch bugs that the simulator found."""
 
-from __future__ import annotations
-
 from distinv.api import calls, query_builders
 from distinv.api.calls import Call
 from distinv.api.watching import Watch

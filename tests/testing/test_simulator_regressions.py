@@ -1,7 +1,5 @@
 """Regression tests that reproduce simulator failures with deterministic scripts."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 from typing import Any

@@ -1,7 +1,5 @@
 """The `slow-commands` schedule needs the signs of life of both roles."""
 
-from __future__ import annotations
-
 import pytest
 
 from distinv.core.events import Send, ServerState

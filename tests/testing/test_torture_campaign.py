@@ -1,7 +1,5 @@
 """`distinv torture` with real processes: short campaigns, option validation and cleanup."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

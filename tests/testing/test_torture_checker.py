@@ -1,7 +1,5 @@
 """The history checker accepts a valid history and detects each kind of anomaly."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any

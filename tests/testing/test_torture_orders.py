@@ -1,7 +1,5 @@
 """The checker replays the orders, returns and stocktakes that a campaign draws."""
 
-from __future__ import annotations
-
 from copy import deepcopy
 from pathlib import Path
 from random import Random

@@ -1,7 +1,5 @@
 """The fault schedules that a torture campaign generates from its seed."""
 
-from __future__ import annotations
-
 from collections import Counter
 from itertools import islice
 

@@ -1,7 +1,5 @@
 """Both `Till` classes with their background work, and with the clients of a cluster."""
 
-from __future__ import annotations
-
 import time
 from threading import Event
 

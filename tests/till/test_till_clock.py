@@ -1,7 +1,5 @@
 """A till whose machine starts with a wrong date, sleeps, or reboots."""
 
-from __future__ import annotations
-
 import pytest
 from support.till_shop import DAY, HOUR, Desk, Remote
 

@@ -1,7 +1,5 @@
 """A cashier's decisions on a receipt: voids, dismissals and entries from paper."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 import pytest

@@ -7,8 +7,6 @@ Bags are in the catalog, but are never received or counted. Gift cards are not i
 Set `DISTINV_TILL_SEEDS=1000:2000` for other seeds.
 """
 
-from __future__ import annotations
-
 import csv
 import os
 import random

@@ -1,7 +1,5 @@
 """The arguments of `Till`, and its journal as a file."""
 
-from __future__ import annotations
-
 import gc
 import sqlite3
 import subprocess

@@ -1,7 +1,5 @@
 """A journal that is copied or replaced after its process was killed."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import sqlite3

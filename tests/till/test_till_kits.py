@@ -1,7 +1,5 @@
 """A till's receipts with kits. A case has 24 cans, and a gift set has a mug and 2 cans."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 import pytest

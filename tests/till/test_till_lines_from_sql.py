@@ -1,7 +1,5 @@
 """A till accepts the rows of a cursor that belongs to the caller's thread."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing
 

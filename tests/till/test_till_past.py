@@ -1,7 +1,5 @@
 """A till whose past has changed: restores, new inventories, archives and older journals."""
 
-from __future__ import annotations
-
 import pytest
 from support.till_shop import DAY, HOUR
 

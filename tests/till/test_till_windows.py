@@ -1,7 +1,5 @@
 """Schedules that interrupt a window of receipts, or in which its receipts depend on each other."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from itertools import count
 

@@ -3,8 +3,6 @@
 Messages arrive and disks sync only while a command advances time (`tick`, `run`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

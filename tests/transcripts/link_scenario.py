@@ -3,8 +3,6 @@
 Each datagram is shown as its chunks, when it arrives or is lost.
 """
 
-from __future__ import annotations
-
 from random import Random
 
 from record import Record, settle

@@ -1,7 +1,5 @@
 """Runs a transcript's commands and renders the expected contents of its file."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Collects the output lines of a command, and waits for the output to end."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 

@@ -5,8 +5,6 @@ Only externally visible state is compared before and after each step: a server's
 leader, log, commit index, applied index and responses.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from typing import Any, Protocol

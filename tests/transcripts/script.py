@@ -5,8 +5,6 @@
 anything else                         prose, which is kept unchanged
 """
 
-from __future__ import annotations
-
 import inspect
 import shlex
 from collections.abc import Callable

@@ -3,8 +3,6 @@
 The servers already belong to a cluster, so that a transcript need not show the bootstrap.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from typing import Any

@@ -4,8 +4,6 @@ These transcripts show the messages between the till and the servers, and the ch
 Messages between servers are hidden, because other transcripts cover them.
 """
 
-from __future__ import annotations
-
 from typing import get_args
 
 import words

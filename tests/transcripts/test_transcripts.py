@@ -5,8 +5,6 @@
 A transcript whose checks fail is not rewritten.
 """
 
-from __future__ import annotations
-
 import difflib
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Short notation for transcripts: a server is a letter, a ballot is 3.a, and an entry is 5@3.a."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Any
 

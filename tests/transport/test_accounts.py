@@ -1,7 +1,5 @@
 """The kernel's word on who owns a loopback socket, through netlink and through /proc."""
 
-from __future__ import annotations
-
 import os
 import socket
 from types import SimpleNamespace

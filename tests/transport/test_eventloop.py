@@ -1,7 +1,5 @@
 """Tests that `distinv._util.eventloop` behaves the same on every event loop."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Iterator

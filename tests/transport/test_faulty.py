@@ -1,7 +1,5 @@
 """Tests that the faulty transport injects exactly the configured faults."""
 
-from __future__ import annotations
-
 import re
 from itertools import pairwise
 from pathlib import Path

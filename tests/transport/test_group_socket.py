@@ -1,7 +1,5 @@
 """Tests of IP multicast: delivery, interface changes, errors and fault injection."""
 
-from __future__ import annotations
-
 import socket
 import sys
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Tests of host name resolution, which runs in daemon threads off the event loop."""
 
-from __future__ import annotations
-
 import socket
 import threading
 from collections.abc import Iterator

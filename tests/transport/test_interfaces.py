@@ -1,7 +1,5 @@
 """Tests of listing this machine's interfaces, with and without netlink. Nothing is sent."""
 
-from __future__ import annotations
-
 import sys
 
 import ifaddr

@@ -1,7 +1,5 @@
 """Tests of IPv6 addresses and sockets that need only the loopback interface."""
 
-from __future__ import annotations
-
 import errno
 import socket
 import sys

@@ -1,7 +1,5 @@
 """Tests that the in-memory network behaves like UDP sockets."""
 
-from __future__ import annotations
-
 import anyio
 import pytest
 

@@ -1,7 +1,5 @@
 """Tests that replies use the request's destination address. All of 127.0.0.0/8 is local."""
 
-from __future__ import annotations
-
 import socket
 import sys
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Tests of the kernel filter that drops our own multicast datagrams."""
 
-from __future__ import annotations
-
 import socket
 import sys
 from collections.abc import Iterator

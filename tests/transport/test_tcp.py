@@ -1,7 +1,5 @@
 """The TCP transport, against raw sockets on loopback that play the other side."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import socket

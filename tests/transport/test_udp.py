@@ -1,7 +1,5 @@
 """Tests of the UDP transport with real loopback sockets, on asyncio and trio."""
 
-from __future__ import annotations
-
 import errno
 import socket
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """A shop with 20 mugs and 20 jugs, and its clock."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 
 import pytest

@@ -1,7 +1,5 @@
 """The earlier values that `undo` gives to items, locations and reorder points."""
 
-from __future__ import annotations
-
 import pytest
 from support.undoing import archive_all, reasons, results, undo
 

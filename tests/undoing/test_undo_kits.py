@@ -1,7 +1,5 @@
 """`distinv undo` takes back changes of components."""
 
-from __future__ import annotations
-
 import pytest
 from support.undoing import reasons, results, undo
 

@@ -1,7 +1,5 @@
 """Reservations, stocktakes, and the commands that other programs must take back."""
 
-from __future__ import annotations
-
 import pytest
 from support.overwrites import send_overwrite
 from support.undoing import before_command, reasons, results, undo

@@ -3,8 +3,6 @@
 Set DISTINV_UNDO_SEEDS=0:2000 to run more histories, and pass `-s` to see the totals.
 """
 
-from __future__ import annotations
-
 import os
 from collections import Counter
 from contextlib import suppress

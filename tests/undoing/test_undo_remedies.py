@@ -1,7 +1,5 @@
 """A remedy that `undo` names must not spoil a later stock list, count or overwrite."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """The corrections that `undo` plans, and the stock that its listing predicts."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 import pytest

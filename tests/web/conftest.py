@@ -1,7 +1,5 @@
 """Fixtures for the HTTP interface of an in-memory cluster."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 import pytest

@@ -1,7 +1,5 @@
 """Endpoints on a virtual network that drops, duplicates and delays datagrams."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from distinv.testing.virtual_network import EndpointHost, Faults, VirtualNetwork

@@ -1,7 +1,5 @@
 """Tests of peers that change address: a new router, NAT rebinding, or two network interfaces."""
 
-from __future__ import annotations
-
 import pytest
 from lossy_network import SECOND, Host, Network, pair
 

@@ -1,7 +1,5 @@
 """Tests of peers that have an IPv4, a routable IPv6 and a link-local address at once."""
 
-from __future__ import annotations
-
 from itertools import permutations
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that every message round-trips, and that out-of-range fields are rejected."""
 
-from __future__ import annotations
-
 from random import Random
 from types import UnionType
 from typing import Any, Union, get_args, get_origin, get_type_hints

@@ -1,7 +1,5 @@
 """Seeded tests of in-order, exactly-once delivery under loss, duplication and reordering."""
 
-from __future__ import annotations
-
 from itertools import groupby
 from random import Random
 

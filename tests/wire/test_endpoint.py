@@ -1,7 +1,5 @@
 """Tests of the endpoint's interface, and of how it reports incompatible peers."""
 
-from __future__ import annotations
-
 import pytest
 from attrs import evolve
 from lossy_network import CLEAN, SECOND, Faults, Host, Network, both_connected, pair

@@ -3,8 +3,6 @@
 The worst case is a sender that has the key and knows the datagram format.
 """
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

@@ -1,7 +1,5 @@
 """A reply carries the acknowledgement of its request, once its usual delay is known."""
 
-from __future__ import annotations
-
 import pytest
 from lossy_network import SECOND, Network, pair
 

@@ -1,7 +1,5 @@
 """Tests that headers and chunks round-trip, and that malformed ones raise BadDatagram."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """An endpoint with an `AccountGate` lets only its own account reach a link or a handler."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that a peer's process is adopted only after it echoes a fresh challenge."""
 
-from __future__ import annotations
-
 import pytest
 from lossy_network import ROUGH, SECOND, Faults, Host, Network, both_connected, pair
 from support.sweeps import sweep

@@ -1,7 +1,5 @@
 """Loading keys and credentials in every form in which they may be saved or pasted."""
 
-from __future__ import annotations
-
 import base64
 import logging
 import os

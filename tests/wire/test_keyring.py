@@ -1,7 +1,5 @@
 """Tests of credentials and key rotation at the datagram level."""
 
-from __future__ import annotations
-
 import pytest
 from lossy_network import SECOND, Host, Network
 

@@ -1,7 +1,5 @@
 """Tests of paths that silently drop large datagrams, and of packet loss that looks similar."""
 
-from __future__ import annotations
-
 import pytest
 from lossy_network import ROUGH, SECOND, Faults, Host, Network, pair
 

@@ -1,7 +1,5 @@
 """Tests of datagram encryption, authentication and replay protection."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

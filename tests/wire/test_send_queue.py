@@ -1,7 +1,5 @@
 """The send queue of a link: a responsive peer gets every legal burst, and memory is bounded."""
 
-from __future__ import annotations
-
 import pytest
 from attrs import evolve
 from lossy_network import CLEAN, ROUGH, SECOND, Host, Network, pair

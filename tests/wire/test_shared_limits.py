@@ -1,7 +1,5 @@
 """Tests of how a cluster's shared limits are encoded and compared."""
 
-from __future__ import annotations
-
 import copy
 import math
 import pickle

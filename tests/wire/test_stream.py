@@ -1,7 +1,5 @@
 """Tests that a stream yields the same messages however it is cut into segments."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

@@ -1,7 +1,5 @@
 """Tests that the link to a silent client is suspended, and resumes without losing data."""
 
-from __future__ import annotations
-
 import pytest
 from lossy_network import SECOND, Host, Network, pair
 

@@ -88,7 +88,7 @@ class Customer:
                 connection.request("POST", url, json.dumps(form), {"Fault": fault})
                 response = connection.getresponse()
                 body = response.read()
-            except (ConnectionError, HTTPException):
+            except ConnectionError, HTTPException:
                 return "response lost"
         if not body:  # The worker was killed after it had sent the headers.
             return "response lost"

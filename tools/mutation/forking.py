@@ -1,15 +1,10 @@
 """Run collected tests in a forked process, so that a mutant leaves nothing behind."""
 
-from __future__ import annotations
-
 import multiprocessing
 from collections.abc import Callable
-from typing import TypeVar
 
 import pytest
 from _pytest.runner import runtestprotocol
-
-T = TypeVar("T")
 
 
 class Died(Exception):
@@ -20,7 +15,7 @@ class Died(Exception):
         self.status = status
 
 
-def in_child(function: Callable[[], T]) -> T:
+def in_child[T](function: Callable[[], T]) -> T:
     """Call `function` in a forked process, and return its result."""
     context = multiprocessing.get_context("fork")
     receiver, sender = context.Pipe(duplex=False)

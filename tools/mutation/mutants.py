@@ -4,8 +4,6 @@ mutmut's own runner skips functions with decorators such as `@applies`, and sele
 function instead of by line.
 """
 
-from __future__ import annotations
-
 import difflib
 import gc
 import textwrap

@@ -1,7 +1,5 @@
 """A pytest plugin that collects the tests once, and forks a process for each mutant."""
 
-from __future__ import annotations
-
 import gc
 import signal
 import time

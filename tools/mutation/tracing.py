@@ -1,7 +1,5 @@
 """Find the lines that each test covers. The results are kept until the test's file changes."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import time

@@ -1,7 +1,5 @@
 """The entries of the command-line reference, from the argument parser and `commands.md.in`."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import re

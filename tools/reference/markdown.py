@@ -1,7 +1,5 @@
 """Markdown that reads the same on GitHub and in Sphinx."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence

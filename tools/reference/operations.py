@@ -1,7 +1,5 @@
 """The two tables in the handwritten manual that have a row for each command or operation."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from functools import cache

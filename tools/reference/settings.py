@@ -1,7 +1,5 @@
 """The tables of the configuration reference."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

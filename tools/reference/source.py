@@ -4,8 +4,6 @@ Unlike introspection, the syntax tree has the docstrings of attributes, and is t
 version of Python and of attrs.
 """
 
-from __future__ import annotations
-
 import ast
 import inspect
 from collections.abc import Sequence
@@ -30,7 +28,9 @@ def definitions(body: Sequence[ast.stmt]) -> dict[str, Definition]:
             case ast.FunctionDef() | ast.AsyncFunctionDef() | ast.ClassDef():
                 # A property's setter must not replace its getter.
                 found.setdefault(node.name, Definition(node, ast.get_docstring(node) or ""))
-            case ast.AnnAssign(target=target) | ast.Assign(targets=[target]):
+            case (
+                ast.AnnAssign(target=target) | ast.TypeAlias(target) | ast.Assign(targets=[target])
+            ):
                 found[ast.unparse(target)] = Definition(node, _string(following))
     return found
 

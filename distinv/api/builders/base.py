@@ -1,10 +1,8 @@
 """The `Call` that every command builder returns, and the options that all commands accept."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import datetime, timedelta
-from typing import Any, Generic, Literal, TypedDict, TypeVar
+from typing import Any, Literal, TypedDict
 from uuid import UUID
 
 from attrs import evolve, frozen
@@ -18,9 +16,6 @@ from distinv.inventory.protocol import commands, outcomes
 from distinv.inventory.protocol.commands import Command, Operation
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.inventory.protocol.rules import LIMITS, is_text
-
-T = TypeVar("T")
-T_co = TypeVar("T_co", covariant=True)
 
 
 class CommandOptions(TypedDict, total=False):
@@ -68,7 +63,7 @@ class CommandOptions(TypedDict, total=False):
 
 
 @frozen
-class Call(Generic[T_co]):
+class Call[T_co]:
     """A validated command that has not been sent yet, with a result of type T.
 
     Create calls with the functions in `distinv.calls`, and pass them to `execute`.
@@ -111,7 +106,7 @@ class Call(Generic[T_co]):
         return self.read(accepted_or_raise(decoded), key)
 
 
-def call_of(
+def call_of[T](
     operation: Operation, options: CommandOptions, read: Callable[[Accepted, str | None], T]
 ) -> Call[T]:
     key = options.get("idempotency_key")
@@ -132,7 +127,7 @@ def checked_key(given: str | UUID) -> str:
     return key
 
 
-def with_outcome(call: Call[T]) -> Call[tuple[T, Accepted]]:
+def with_outcome[T](call: Call[T]) -> Call[tuple[T, Accepted]]:
     """Wrap a call so that it returns the raw outcome along with its usual result."""
     changed: Call[Any] = call
     return evolve(changed, read=lambda accepted, key: (call.read(accepted, key), accepted))

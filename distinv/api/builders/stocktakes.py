@@ -1,7 +1,5 @@
 """Builders of the commands for stocktakes."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Literal, Unpack
 

@@ -4,8 +4,6 @@ A late entry or a correction changes the past. A level that has changed is there
 its recent entries, in the order in which they happened.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict, deque
 from collections.abc import Iterator, Mapping, Sequence
 from operator import attrgetter

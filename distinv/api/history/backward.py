@@ -1,7 +1,5 @@
 """Read a growing history a page at a time, newest pages first."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from distinv.api import query_builders

@@ -1,7 +1,5 @@
 """A command's ledger entries with counted quantities, of which the ledger has only variances."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from datetime import datetime
 from functools import cache

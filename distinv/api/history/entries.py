@@ -1,7 +1,5 @@
 """Ledger entries as they were booked: with their own references, and in the units of that time."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from functools import cache, partial
 from typing import Any

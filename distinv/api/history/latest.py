@@ -1,7 +1,5 @@
 """Read the latest ledger entries as they were booked, back to a time that may be archived."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Any, TypeAlias

@@ -1,7 +1,5 @@
 """The unit and scale of an item at some point of the history."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from distinv.inventory.protocol.outcomes import ItemRow

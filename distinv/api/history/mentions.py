@@ -1,7 +1,5 @@
 """The items and locations that a command has used, edited or referred to."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import NamedTuple
 

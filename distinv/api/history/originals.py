@@ -1,7 +1,5 @@
 """Read the commands that a page of the history reverses, without a round trip for each."""
 
-from __future__ import annotations
-
 from itertools import islice
 
 from distinv.api.backend import WINDOW, Backend

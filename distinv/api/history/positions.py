@@ -1,7 +1,5 @@
 """Positions in the history, from which a reader can continue later."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from distinv.api import query_builders

@@ -1,7 +1,5 @@
 """Read commands from the history of one cluster or store. Each partition has its own."""
 
-from __future__ import annotations
-
 from distinv._util.messages import Message
 from distinv.api import paging, query_builders
 from distinv.api.backend import Backend

@@ -4,8 +4,6 @@ No query reports them. However, each reversal records the sale's new totals in t
 does the undo of a reversal. The newest such record therefore has the answer.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from functools import partial

@@ -1,7 +1,5 @@
 """How much of a command is reversed at present, by whichever client or import."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 

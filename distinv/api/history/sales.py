@@ -4,8 +4,6 @@ Nothing is booked before it happens, so only the commands since that time are ne
 advance, so the tally keeps the lines of these commands, with two references for each.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections import Counter, OrderedDict, defaultdict
 from collections.abc import Iterator

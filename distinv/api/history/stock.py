@@ -5,8 +5,6 @@ line still has it. One pass over the later history therefore finds all levels. I
 levels for the length of that history, the server searches for each of them instead.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from functools import partial
 from typing import NamedTuple, TypeAlias

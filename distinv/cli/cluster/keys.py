@@ -91,7 +91,7 @@ def make_stdout_private() -> None:
         number = sys.stdout.fileno()
         if sys.platform != "win32" and stat.S_ISREG(os.fstat(number).st_mode):
             os.fchmod(number, 0o600)
-    except (OSError, ValueError):  # The output is not a file, or another user owns it.
+    except OSError, ValueError:  # The output is not a file, or another user owns it.
         pass
 
 

@@ -1,7 +1,5 @@
 """`distinv credential --qr`: print a QR code with which a phone signs in to the live page."""
 
-from __future__ import annotations
-
 import io
 import shutil
 import sys

@@ -4,8 +4,6 @@ A client only sees the servers of its own cluster. This listener sees every serv
 same key, in any cluster, and it notices the presence of servers that use other keys.
 """
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Mapping, Sequence
 from contextlib import AsyncExitStack

@@ -1,7 +1,5 @@
 """Findings on the servers' clocks."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from distinv.cli.doctor.findings import Finding, bad

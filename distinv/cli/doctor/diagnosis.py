@@ -1,7 +1,5 @@
 """Diagnosis of a cluster from status replies and network observations, for `distinv doctor`."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from distinv.cli.doctor.beacon_listener import Observations

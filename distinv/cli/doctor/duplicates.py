@@ -1,7 +1,5 @@
 """Findings on two clusters with one name, and on two servers with one id."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from distinv._util.hosts import format_address

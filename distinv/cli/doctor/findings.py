@@ -1,7 +1,5 @@
 """The lines that `distinv doctor` prints, and their severities."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from attrs import frozen

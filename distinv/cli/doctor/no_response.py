@@ -1,7 +1,5 @@
 """The likely reasons why no server of a cluster responds."""
 
-from __future__ import annotations
-
 from distinv._util.hosts import format_address
 from distinv.cli.doctor.beacon_listener import Observations
 from distinv.cli.doctor.findings import Finding, bad, listed, name_and_address

@@ -1,7 +1,5 @@
 """Findings on damaged files, and on disks and limits that fill up."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from distinv._util.times import format_time

@@ -1,7 +1,5 @@
 """The servers' names in a diagnosis. Names are for people, and several servers can share one."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 
 from msgspec.structs import replace

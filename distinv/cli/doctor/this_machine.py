@@ -1,7 +1,5 @@
 """Checks that `distinv doctor` runs on the local machine."""
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Sequence
 from ipaddress import ip_address

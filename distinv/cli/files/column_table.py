@@ -1,7 +1,5 @@
 """The columns of a file and their roles, as the dialog of `distinv import` shows them."""
 
-from __future__ import annotations
-
 from distinv.cli.output import print_table, say
 from distinv.files.reviewing.comparing import DESCRIPTIVE_ROLES
 from distinv.files.reviewing.review import LayoutReview

@@ -1,7 +1,5 @@
 """The dialog in which a person at a terminal corrects and confirms the layout of a file."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress

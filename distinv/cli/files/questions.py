@@ -1,7 +1,5 @@
 """The questions of an import, with answers that can be pasted into a shell."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any

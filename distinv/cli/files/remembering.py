@@ -4,8 +4,6 @@ Unless a person has confirmed such a layout, only the options that they gave are
 file contradicts the rest, it is guessed again, exactly as without `--remember`.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping, Sequence
 from contextlib import suppress

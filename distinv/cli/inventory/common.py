@@ -1,7 +1,5 @@
 """Options shared by the inventory commands."""
 
-from __future__ import annotations
-
 import argparse
 import csv
 from collections.abc import Callable, Mapping

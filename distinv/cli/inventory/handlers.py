@@ -88,7 +88,7 @@ def call(
         options.is_unsent = False
         try:
             result = await getattr(client, method)(**arguments)
-        except (InsufficientStock, QuantityExceeded):
+        except InsufficientStock, QuantityExceeded:
             await look_up_units(options, client, lines)
             explain_lines(options, lines)
             raise

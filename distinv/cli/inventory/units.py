@@ -3,8 +3,6 @@
 The lookup follows the command itself, so its failure must never make that command fail.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from contextlib import suppress

@@ -102,7 +102,7 @@ async def _cancel_when_reader_is_gone(scope: CancelScope) -> None:
     try:
         output = sys.stdout.fileno()
         is_pipe = stat.S_ISFIFO(os.fstat(output).st_mode)
-    except (OSError, ValueError):  # The output has no file descriptor.
+    except OSError, ValueError:  # The output has no file descriptor.
         is_pipe = False
     if is_pipe and sys.platform != "win32":  # Windows can only wait for sockets.
         # The write end of a pipe becomes readable only when the pipe is broken.

@@ -1,7 +1,5 @@
 """`distinv archive`: move old history into a file."""
 
-from __future__ import annotations
-
 import argparse
 from functools import partial
 

@@ -3,8 +3,6 @@
 Needed by: the mappings that releases 0.2 and 0.3 saved, and the layouts of release 0.4.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

@@ -4,8 +4,6 @@ A write blocks if the terminal is paused with Ctrl-S or the log driver hangs. Th
 never block that way.
 """
 
-from __future__ import annotations
-
 import io
 import os
 import select

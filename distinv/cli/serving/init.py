@@ -1,7 +1,5 @@
 """`distinv init`: let the waiting servers of a new cluster create it."""
 
-from __future__ import annotations
-
 import argparse
 
 from distinv.cli.connection import with_client

@@ -5,8 +5,6 @@ Each further line is a new status of the server's backups. The input ends when t
 is killed, and this process then exits.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -3,8 +3,6 @@
 On Windows, asyncio can wait for neither of them, so both are polled.
 """
 
-from __future__ import annotations
-
 import signal
 import sys
 from collections import deque

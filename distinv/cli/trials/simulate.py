@@ -1,7 +1,5 @@
 """`distinv simulate`: run whole clusters in virtual time, inject faults and check the results."""
 
-from __future__ import annotations
-
 import argparse
 import time
 
@@ -218,7 +216,7 @@ def _window(text: str) -> tuple[int, int]:
     since, _, until = text.partition(":")
     try:
         since_us, until_us = round(float(since) * 1e6), round(float(until) * 1e6)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise argparse.ArgumentTypeError("expected FROM:TO in seconds, such as 2.5:4") from None
     if not 0 <= since_us < until_us:
         raise argparse.ArgumentTypeError("FROM must be at least 0 and less than TO")

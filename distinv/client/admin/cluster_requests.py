@@ -1,7 +1,5 @@
 """Requests about the cluster itself: closing a session, polling every server, and backups."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TypeAlias
 

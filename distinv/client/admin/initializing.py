@@ -4,8 +4,6 @@ Invariant: at most one server gets the permission. Two that cannot reach each ot
 a cluster. The next server is therefore asked only after a definite refusal.
 """
 
-from __future__ import annotations
-
 from distinv.api.arguments import Timeout
 from distinv.client.client import InventoryClient
 from distinv.entry import NodeId

@@ -9,11 +9,9 @@ moment can both pass this check. That is harmless, because servers can communica
 share any key. The rotation that finishes last reports the conflict.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Container, Sequence
 from functools import partial
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from distinv.client.driver import LOGGER
 from distinv.client.status import UNREACHABLE, ClusterStatus, KeyStatus, ServerStatus
@@ -32,7 +30,7 @@ _UNREACHABLE_ADVICE = (
 _STATUS_ATTEMPTS = 3
 """Number of status polls before a server counts as unreachable."""
 
-BuildRequest: TypeAlias = Callable[[int, int], KeyRequest | None]
+type BuildRequest = Callable[[int, int], KeyRequest | None]
 """Function that builds the request for a server and request number, or None to skip it."""
 
 
@@ -43,7 +41,7 @@ class _Step(NamedTuple):
     data: bytes
 
 
-_StepFor: TypeAlias = Callable[[int], _Step | None]
+type _StepFor = Callable[[int], _Step | None]
 """Function that returns the step for a server, or None to skip that server."""
 
 

@@ -3,8 +3,6 @@
 Servers on a shared log use neither kind of plugin, so only their failures count.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from distinv.wire.messages import StatusReply

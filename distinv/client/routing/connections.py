@@ -1,7 +1,5 @@
 """The TCP connections that the `Dialer` asks for. Each one is a transport of its own."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 from contextlib import AsyncExitStack

@@ -12,8 +12,6 @@ The first datagram on a connection is always `Discover`. A handshake must wait f
 because a handshake that reaches the wrong server resets the client's link with that server.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from ipaddress import ip_address
 from typing import NamedTuple

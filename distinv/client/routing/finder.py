@@ -5,8 +5,6 @@ current server from that table. Where a method takes `is_connected`, the flag sa
 a current server. `is_urgent` is true if there is none, or if that server has no leader.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import NamedTuple
 

@@ -6,8 +6,6 @@ random ranks, so clients spread evenly across the servers. Adding or removing a 
 clients to or from that server.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from random import Random
 

@@ -1,7 +1,5 @@
 """A client's knowledge of the servers: their addresses, their liveness, and the leader."""
 
-from __future__ import annotations
-
 from typing import Self
 
 from attrs import define, field

@@ -8,8 +8,6 @@ Only the follower with the lower id is ever a witness. If the leader dies, the r
 passes on use up its allowance of "port unreachable" errors, so the other must keep its own.
 """
 
-from __future__ import annotations
-
 from distinv.client.context import Context
 from distinv.client.routing.finder import Finder
 from distinv.client.routing.servers import Server

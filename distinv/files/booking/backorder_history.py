@@ -1,7 +1,5 @@
 """Follow the backorders of waiting orders through the history, for `undo_backorders`."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from attrs import Factory, define

@@ -1,7 +1,5 @@
 """Keep the export of one partition from turning the inventory that imports it into a partition."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
 

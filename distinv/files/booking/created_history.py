@@ -1,7 +1,5 @@
 """The items and locations that an import has created, and whether anything else has used them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 

@@ -5,8 +5,6 @@ such a key too, and an undo must not take its goods. The only evidence is whethe
 follow the import's previous batch.
 """
 
-from __future__ import annotations
-
 from typing import Literal, NamedTuple, TypeAlias
 
 from distinv.api.history.commands import PastCommand

@@ -4,8 +4,6 @@ Only the files tell a move from a new shop, so the import that makes the move mu
 user, who can still prevent double bookings. Partitions also record the move, for order imports.
 """
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
 from functools import partial
@@ -66,7 +64,7 @@ def _is_export(path: Path, table: Table) -> bool:
         summary = json.loads(path.with_name(f"{path.name}.json").read_bytes())
         # A new shop may have filled in its own empty export.
         return bool(summary["what"] == "levels" and summary["rows"])
-    except (OSError, ValueError, LookupError, TypeError):
+    except OSError, ValueError, LookupError, TypeError:
         return False
 
 

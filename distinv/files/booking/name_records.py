@@ -1,7 +1,5 @@
 """Record in the attributes of items that a list knows them by name, or has given them a SKU."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 

@@ -7,8 +7,6 @@ under any load. More batches are only worth their delay if they hide the latency
 The batches cannot be made smaller instead, because reruns of earlier imports rely on their keys.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from math import ceil
 

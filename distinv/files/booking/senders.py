@@ -4,8 +4,6 @@ Anyone can type the note or the reference of an import. The proof is the command
 which is in the history but not in the ledger entries.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from functools import partial

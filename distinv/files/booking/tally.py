@@ -1,7 +1,5 @@
 """Track which lines of a file were applied, rejected or ignored."""
 
-from __future__ import annotations
-
 from array import array
 from collections import Counter
 from collections.abc import Collection, Iterator

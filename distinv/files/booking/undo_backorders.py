@@ -4,8 +4,6 @@ Its new backorders are released. What it has released, and the shipments that th
 wait again. An order that it has converted stays reserved, because the early sale was the mistake.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 

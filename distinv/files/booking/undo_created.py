@@ -6,8 +6,6 @@ not check stocktakes, reorder points, past movements or the edit of a location. 
 such a use, and the undo's next command restores the item or the location.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Sequence
 
 from distinv.api.history.mentions import Subject

@@ -4,8 +4,6 @@ An item is reverted only if it is still as the import left it, so that no later 
 that the import created are left to `undo_created`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from msgspec import msgpack

@@ -1,7 +1,5 @@
 """Barcodes in files: the form of a cell that lists them, and their use in place of SKUs."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable, Sequence

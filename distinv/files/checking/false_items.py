@@ -1,7 +1,5 @@
 """Recognize totals and line numbers that would become items, in any language."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from fractions import Fraction

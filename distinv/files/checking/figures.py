@@ -1,7 +1,5 @@
 """Add up the changes of stock for an import's report, as predicted or as booked."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Mapping
 from decimal import Decimal

@@ -1,10 +1,7 @@
 """Replace the kits in the rows of a file by their parts, because the ledger names only parts."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
-from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -12,8 +9,6 @@ from distinv._util.messages import Message
 from distinv.errors import InvalidRequest
 from distinv.files.reading.import_rows import FileKind, ImportRow, NothingToDo
 from distinv.inventory.protocol.kits import Components, Kits, parts_of
-
-T = TypeVar("T")
 
 
 def rows_of_parts(
@@ -31,7 +26,7 @@ def rows_of_parts(
             yield replace(row, sku=sku, quantity=quantity)
 
 
-def problems_of_parts(problems: Mapping[str, T], kits: Kits) -> dict[str, T]:
+def problems_of_parts[T](problems: Mapping[str, T], kits: Kits) -> dict[str, T]:
     """Return the problem of each kit that has a part with a problem."""
     return {
         kit: problems[part] for kit, parts in kits.items() for part, _ in parts if part in problems

@@ -1,7 +1,5 @@
 """Turn the figures of a stock list or a count sheet into the stock that is booked."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from functools import partial
 

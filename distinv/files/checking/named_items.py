@@ -4,8 +4,6 @@ An item's SKU cannot change. An item that was created from a name therefore keep
 SKU, and its attributes record the shop's id of the product and the SKU that it has added since.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
 

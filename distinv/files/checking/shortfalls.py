@@ -4,8 +4,6 @@ A shortfall is either an error in the books, which the list corrects, or goods t
 not yet delivered. The list's figure must then be reduced, or the next delivery is sold twice.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from itertools import islice
 

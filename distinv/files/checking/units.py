@@ -1,7 +1,5 @@
 """Convert quantities to an item's smallest unit without confusing, say, kilograms and grams."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from fractions import Fraction

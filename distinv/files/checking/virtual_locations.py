@@ -4,8 +4,6 @@ Odoo books by double entry. Its export therefore lists every sold unit at `Partn
 every scrapped one at `Virtual Locations/Scrap`, in the same way as the stock on a shelf.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import cached_property, lru_cache
 

@@ -1,7 +1,5 @@
 """A document and its rows, either in a file or in the ledger."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from datetime import date

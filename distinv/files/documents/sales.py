@@ -4,8 +4,6 @@ Such a line has the reference `file ID:LINE`. The ledger cannot be searched for 
 reference, so the search follows the file's levels, and then completes the files that it has met.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence

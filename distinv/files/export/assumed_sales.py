@@ -5,8 +5,6 @@ lost, the ledger assumes a sale. That is usually right, so the report keeps the 
 the entry as unknown.
 """
 
-from __future__ import annotations
-
 from distinv.api.backend import Backend
 from distinv.api.history.commands import PastCommand
 from distinv.api.history.movements import LedgerMovement

@@ -4,8 +4,6 @@ An import of orders receives cancelled goods as a correction where it cannot rev
 with partitions. The ledger shows them as received, but a report must take them off the sales.
 """
 
-from __future__ import annotations
-
 from distinv.api.history.commands import PastCommand
 from distinv.api.history.movements import LedgerMovement
 from distinv.api.history.names import CORRECTION, Kind

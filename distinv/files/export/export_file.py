@@ -1,7 +1,5 @@
 """The file that an export writes, with the options that all kinds of export share."""
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Callable, Iterator, Sequence

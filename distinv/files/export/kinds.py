@@ -1,7 +1,5 @@
 """Choose the kind of an export, and check that the options belong to it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import closing
 from datetime import datetime

@@ -3,8 +3,6 @@
 It has the order's reference, and a memo that tells it from the reservations of other programs.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from functools import partial

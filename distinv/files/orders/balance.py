@@ -3,8 +3,6 @@
 Units are `Counter`s: `a - b` stops at 0, `a & b` is the minimum, and `a <= b` compares every key.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from typing import Literal, TypeAlias

@@ -7,8 +7,6 @@
 Goods that must add no stock get a ledger entry of 0 units, so that no later file asks again.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple

@@ -4,8 +4,6 @@ The option `daily_numbers` says that they restart. Until then, receipts are book
 numbers, so those must still be found.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping
 from datetime import date

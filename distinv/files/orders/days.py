@@ -1,7 +1,5 @@
 """Read and compare the days of orders, to tell apart receipts whose numbers restart."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from functools import lru_cache

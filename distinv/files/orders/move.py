@@ -8,8 +8,6 @@ Those numbers must be close together, which shows that the shop numbers its orde
 random ids, a higher number does not mean a later order.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from functools import partial

@@ -1,7 +1,5 @@
 """Find the other ways in which spreadsheets and other programs may write an order number."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterable

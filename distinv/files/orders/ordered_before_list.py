@@ -5,8 +5,6 @@ or shipping them would then subtract them a second time. One answer therefore ad
 list's figures, with adjustments at the time of that list.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from datetime import datetime

@@ -4,8 +4,6 @@ Units are `Counter`s throughout this package, and are used as multisets: `a - b`
 is the minimum, `a | b` the maximum, and `a <= b` holds if it holds for every key.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping
 

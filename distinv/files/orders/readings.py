@@ -1,7 +1,5 @@
 """Recognize an order that was booked under another answer about the file's dates."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import cached_property
 from itertools import product

@@ -4,8 +4,6 @@ A meaning of `refunded`, such as "sold", says what becomes of the goods that a c
 received. It does not cover those that are still on the shelf.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from distinv._util.messages import Message

@@ -5,8 +5,6 @@ a line that takes back an earlier one. The option `repeated_lines` says "once" f
 for further units.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from itertools import chain

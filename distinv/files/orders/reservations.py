@@ -1,7 +1,5 @@
 """Read the reservations under the references of a file's orders. They have no ledger entries."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from datetime import datetime
 from functools import partial

@@ -5,8 +5,6 @@ still waits, it is *converted*: one command takes the sale back, and reserves it
 that was voided is converted in the same way.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 

@@ -5,8 +5,6 @@ their last sighting and now. Only in a file without any sign of shipping, such a
 rows keep their own times.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from datetime import datetime
 from functools import cached_property

@@ -4,8 +4,6 @@ An export of only new orders never shows that an earlier one has been shipped. S
 order is shipped once a person says that it had left before a count, or after two weeks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Mapping
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Tell from a sold line's statuses whether its goods have left the shelf."""
 
-from __future__ import annotations
-
 from enum import Enum, auto
 from functools import lru_cache
 

@@ -6,8 +6,6 @@ Amendments and other programs' sales have no such note. For them, the option kee
 whose first ledger entry is later than the order's sale.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from functools import partial
 

@@ -4,8 +4,6 @@ Either the shipment was *voided*, as when a label is cancelled, or this file is 
 dates of its orders usually tell which. Otherwise the import asks, once for the whole file.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 

@@ -4,8 +4,6 @@ The stock must end as if the orders were booked one by one, which is what the pr
 order therefore waits for those that concern the same sale, and for returned goods that it may need.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence, Set
 

@@ -1,7 +1,5 @@
 """Reject a file that is neither text nor a supported workbook."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from distinv._util.messages import Message

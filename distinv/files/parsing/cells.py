@@ -4,8 +4,6 @@ This module does not interpret the cells. A malformed row is reported on its own
 continues with the next row.
 """
 
-from __future__ import annotations
-
 import csv
 import re
 from collections.abc import Callable, Iterator, Sequence

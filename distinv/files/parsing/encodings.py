@@ -4,8 +4,6 @@ chardet detects the encoding of a file that is not UTF-8. It often misjudges a f
 result but Unicode or Windows-1252 is a question.
 """
 
-from __future__ import annotations
-
 import codecs
 import hashlib
 import re
@@ -300,7 +298,7 @@ def _decoded(sample: bytes, encoding: str) -> str:
     """Decode a sample, or return "" if it is invalid or there is no such encoding."""
     try:
         return sample.decode(encoding)
-    except (UnicodeError, LookupError):
+    except UnicodeError, LookupError:
         return ""
 
 

@@ -5,8 +5,6 @@ line is reported on its own. A document with a syntax error is rejected, and so 
 cut off, because nobody knows what it lacks.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -123,7 +121,7 @@ def _has_lines(file: TextIO) -> bool:
 def _parse_line(line: str) -> Any:
     try:
         return _decoder.decode(line.strip(_PADDING).removesuffix(","))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return _INVALID
 
 

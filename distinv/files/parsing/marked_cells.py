@@ -3,8 +3,6 @@
 A reader marks such cells. Whether a mark matters depends on the column, which `settle` decides.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from functools import lru_cache
 from typing import Any, Self

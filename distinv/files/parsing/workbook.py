@@ -1,7 +1,5 @@
 """Read the sheets of a workbook as rows, using `workbook_loader` in a child process."""
 
-from __future__ import annotations
-
 import os
 import pickle
 import re
@@ -160,7 +158,7 @@ def _load(file: IO[bytes], wanted: str | None) -> Iterator[loader.Record]:
     while True:
         try:
             kind, value = pickle.load(output)
-        except (EOFError, pickle.UnpicklingError):
+        except EOFError, pickle.UnpicklingError:
             yield "error", _cause_of_crash(child)
             return
         if kind == "end":

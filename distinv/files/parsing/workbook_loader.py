@@ -6,8 +6,6 @@ fails, calamine aborts the process. Each format can trigger this differently, so
 enforced by the operating system.
 """
 
-from __future__ import annotations
-
 import inspect
 import os
 import pickle
@@ -52,7 +50,7 @@ _CELL_BYTES = 32
 """Bytes of memory that the calamine library uses per cell, including empty cells."""
 _CHUNK_ROWS = 1_000
 
-SheetRow: TypeAlias = tuple[int, list[Any], bool, bool, bool]
+type SheetRow = tuple[int, list[Any], bool, bool, bool]
 """The fields `line, cells, is_export, is_marked, is_hidden`. A plain tuple unpickles fastest."""
 Record: TypeAlias = tuple[Literal["sheet", "rows", "choose", "error", "end"], Any]
 """A message from the loader process, as a (kind, value) pair. The kinds are:
@@ -90,7 +88,7 @@ def load_untrusted(
     try:
         yield from _load(file, wanted, restrict)
         yield "end", None
-    except (KeyboardInterrupt, GeneratorExit):
+    except KeyboardInterrupt, GeneratorExit:
         raise
     except InvalidRequest as error:
         yield "error", text_of(error)

@@ -4,8 +4,6 @@ An ambiguous value is rejected with a message that shows both readings. For exam
 ambiguous unless another quantity or a price in the file reveals the decimal separator.
 """
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from collections.abc import Iterable, Sequence

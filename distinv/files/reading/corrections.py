@@ -1,7 +1,5 @@
 """Apply the columns that modify a row, such as its direction, and a layout's conventions."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping, Set
 from typing import Any

@@ -1,7 +1,5 @@
 """The SKU that a row without one gets from its name, and the question about such rows."""
 
-from __future__ import annotations
-
 from hashlib import sha256
 from unicodedata import normalize
 

@@ -1,7 +1,5 @@
 """Add the cells of the role `name_part`, such as a size and a color, to a product's name."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from distinv.files.reading.cell_formats import clean, is_blank

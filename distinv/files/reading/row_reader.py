@@ -1,7 +1,5 @@
 """Turn the cells of one line into values that are named by the roles of their columns."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Mapping, Sequence
 from functools import lru_cache

@@ -1,7 +1,5 @@
 """Find the skip rule that matches a line, which may depend on the other lines of its product."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import cache, lru_cache

@@ -1,7 +1,5 @@
 """Buffer the rows of an import in a temporary database rather than in memory."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Iterator
 from heapq import merge

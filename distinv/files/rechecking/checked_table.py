@@ -1,7 +1,5 @@
 """Read a file by a saved layout, with the vocabulary and the checks of an import without one."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container, Iterator, Sequence, Set
 from functools import lru_cache
 from itertools import islice

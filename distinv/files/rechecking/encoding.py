@@ -1,7 +1,5 @@
 """Choose between a layout's encoding and the one that a file shows."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from attrs import evolve, frozen

@@ -1,7 +1,5 @@
 """Find a layout's headings in a file, and deal with the columns that are new or missing."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from itertools import islice
 

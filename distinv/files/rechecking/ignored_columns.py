@@ -3,8 +3,6 @@
 They raise the questions that an import without a layout would raise. A decision is never doubted.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from distinv.files.export.exporting import is_added_by_export

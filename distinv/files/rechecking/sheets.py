@@ -1,7 +1,5 @@
 """Choose the sheets in which to look for a layout's headings."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from itertools import islice
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Name the items that keep their stock because a stock list lacks them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
 from functools import partial

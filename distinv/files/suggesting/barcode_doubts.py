@@ -1,7 +1,5 @@
 """Suggest an ignored column as the items' barcodes, if its check digits are valid."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection
 

@@ -1,7 +1,5 @@
 """Identify the columns of a file by their headings, the user's mapping and known shop systems."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from copy import deepcopy
 from functools import cache

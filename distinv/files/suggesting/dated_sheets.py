@@ -1,7 +1,5 @@
 """Recognize a workbook that gains a sheet for each day, week or month."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

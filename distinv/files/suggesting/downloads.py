@@ -1,7 +1,5 @@
 """Recognize the lists that distinv itself writes, whose other figures need no doubt."""
 
-from __future__ import annotations
-
 import tomllib
 from collections.abc import Sequence
 from functools import cache

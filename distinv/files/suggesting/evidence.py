@@ -6,8 +6,6 @@ A column does so if its values could change what is booked. Under a recognized h
 This module summarizes the rows. The `*_doubts` modules hold the rules that judge the summaries.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from itertools import compress

@@ -4,8 +4,6 @@ A source is one way to read the file: a sheet of a workbook, or the text split a
 The `blank` table has the user's options, but no source or columns yet.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import islice

@@ -1,7 +1,5 @@
 """The headings that shops and their software commonly give to each column."""
 
-from __future__ import annotations
-
 import re
 
 from distinv.files.words import HEADING_CHARS, PIECES, heading_of, words_for

@@ -1,7 +1,5 @@
 """Read the ignored columns that may hold details of the items."""
 
-from __future__ import annotations
-
 from distinv.files.parsing.cells import CellRow
 from distinv.files.reading.columns import positions_of
 from distinv.files.reading.table import Table

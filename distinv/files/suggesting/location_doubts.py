@@ -4,8 +4,6 @@ Without such a column, the lines of several branches would all be booked at one 
 names the location of each line, or holds the quantities of the location in its heading.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from distinv._util.messages import Message

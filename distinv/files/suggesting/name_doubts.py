@@ -1,7 +1,5 @@
 """Suggest columns for the items that an import would leave without a name of their own."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from itertools import islice

@@ -3,8 +3,6 @@
 Names, categories and row indexes recur in the next export, whose sales would then seem booked.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 

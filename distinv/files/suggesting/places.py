@@ -1,7 +1,5 @@
 """Recognize the names of locations in headings, titles and cells, such as `Stock [North]`."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Mapping, Sequence
 from functools import lru_cache

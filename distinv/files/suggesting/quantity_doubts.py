@@ -1,7 +1,5 @@
 """Judge an ignored column whose numbers may replace, reduce or multiply the quantity in use."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Iterable, Sequence

@@ -1,7 +1,5 @@
 """Recognize columns by their values, where the heading alone does not give the role."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Container, Iterable, Sequence

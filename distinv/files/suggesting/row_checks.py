@@ -1,7 +1,5 @@
 """Checks for files whose rows are all valid, but which would not book what the user expects."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping, Sequence
 from itertools import islice

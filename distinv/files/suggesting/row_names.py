@@ -1,7 +1,5 @@
 """Read the full name of a row's goods, spelled alike in a shop's stock list and in its orders."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -5,8 +5,6 @@ or has not arrived. In a list of orders, it was not sold. Under a heading such a
 unknown word matters. Under any other, only known words do.
 """
 
-from __future__ import annotations
-
 from distinv._util.messages import Message
 from distinv.files.suggesting.headings import direction_of
 from distinv.files.suggesting.losses import LOSSES

@@ -1,7 +1,5 @@
 """The words with which shop systems describe the state of an order or the type of a line."""
 
-from __future__ import annotations
-
 from functools import lru_cache
 from typing import get_args
 

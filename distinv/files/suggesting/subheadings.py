@@ -1,7 +1,5 @@
 """Judge the texts between the rows, such as `Items to follow`, which concern the lines below."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The summaries of a file and of its ignored columns, from which the `*_doubts` modules judge."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from attrs import Factory, define

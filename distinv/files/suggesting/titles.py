@@ -1,7 +1,5 @@
 """Compare the location at which a whole file is booked with those in its titles or sheet name."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import pairwise

@@ -4,8 +4,6 @@
 question and avoids needless questions.
 """
 
-from __future__ import annotations
-
 import re
 from functools import cache, lru_cache
 from typing import Literal, TypeAlias
@@ -48,7 +46,7 @@ _SUBJECTS: dict[Subject, tuple[str, ...]] = {
 }
 """The words that may stand beside those of each subject. The first subject that fits is used."""
 
-Topic: TypeAlias = Literal[
+type Topic = Literal[
     "place", "money", "other", "reversal", "status", "count", "quantity", "kind", ""
 ]
 REVERSALS = ("topic_return", "topic_void", "topic_defect")

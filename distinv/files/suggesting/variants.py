@@ -1,7 +1,5 @@
 """Find the ignored columns that tell apart the items that share a name."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """Run the checks of a file's rows, which are the same with and without a saved layout."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import lru_cache
 from typing import Any

@@ -1,7 +1,5 @@
 """The questions about time, at their places among the steps of an import."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
 

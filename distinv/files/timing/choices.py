@@ -1,7 +1,5 @@
 """The values of the option `times`, which says how to treat a column of dates."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 

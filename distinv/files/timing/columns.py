@@ -1,7 +1,5 @@
 """Find the columns of a file that hold times, by their cells and whatever their headings."""
 
-from __future__ import annotations
-
 from array import array
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator

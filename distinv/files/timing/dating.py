@@ -1,7 +1,5 @@
 """Give each row its span and its time, from the file's dates and the options."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from datetime import date, datetime, time, timedelta, tzinfo

@@ -1,7 +1,5 @@
 """Read when orders were placed and shipped, and ask "Had these orders left when you counted?"."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Mapping, Sequence
 from functools import reduce
 from typing import NamedTuple

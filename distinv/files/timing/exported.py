@@ -5,8 +5,6 @@ movements that arrive late. A figure is unedited if it equals the stock at its `
 inventory into which the export is copied finds none.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from contextlib import suppress

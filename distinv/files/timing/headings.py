@@ -1,7 +1,5 @@
 """Tell from its heading what a column of dates says about the goods."""
 
-from __future__ import annotations
-
 from enum import Enum
 
 from distinv.files.reading.columns import positions_of

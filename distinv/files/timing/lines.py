@@ -1,7 +1,5 @@
 """The time of each line of a file under one reading of a column."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterable, Mapping

@@ -1,7 +1,5 @@
 """Ask "When did these goods move?" if an item's latest count lies inside the span of its row."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta

@@ -7,8 +7,6 @@ The servers keep no list of overwrites, so this reads the history. If too much h
 sample of levels is read instead, which still finds a stock list. Archived overwrites are not found.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from math import ceil, inf

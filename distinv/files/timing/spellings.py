@@ -1,7 +1,5 @@
 """Read dates and times as people and spreadsheets write them."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from datetime import date, datetime, time, timedelta

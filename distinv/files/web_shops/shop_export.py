@@ -4,8 +4,6 @@ Unlike the importer, this module accepts only the CSV that the web shop wrote. A
 through a spreadsheet may name other items, and its cells go back to the web shop unchanged.
 """
 
-from __future__ import annotations
-
 import csv
 import io
 import re

@@ -7,8 +7,6 @@ A shelf that was empty cannot have lost goods. Empty shelves at the start of a l
 as parts only once goods have arrived between them and the first shelf with units.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 

@@ -11,8 +11,6 @@ together with a count or another overwrite.
 Restoring an overwrite does not absorb the corrections that were entered while it was reversed.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 

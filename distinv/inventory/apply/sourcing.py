@@ -4,8 +4,6 @@ A level is *counted* here if a physical count already contains the order, which 
 Such a level can supply any quantity, because its stock does not change; see `late`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from distinv.inventory.apply.holds import create

@@ -8,8 +8,6 @@ The number of steps depends only on the record's size. The keys that `_balances_
 affect only how evenly the work is spread.
 """
 
-from __future__ import annotations
-
 from distinv.inventory.database.opening import BalanceKey, balance_key
 from distinv.inventory.database.replay import StoredReplay
 from distinv.inventory.protocol.history import Effect, Kind, Record, changes_counts

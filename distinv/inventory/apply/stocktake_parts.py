@@ -10,8 +10,6 @@ the time of the first part. Otherwise, it is the stock at the time of the last. 
 never rejected for any of this.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import astuple, replace
 
 from distinv._util.work import reporting_work

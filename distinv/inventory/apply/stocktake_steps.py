@@ -3,10 +3,7 @@
 Released logs replay through these functions. To change a rule, give the old protocols a copy first.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
-from typing import TypeAlias
 
 from msgspec.structs import replace
 
@@ -42,7 +39,7 @@ from distinv.inventory.protocol.outcomes import (
 from distinv.inventory.protocol.rejections import Reason
 from distinv.inventory.state.cells import LevelCell
 
-Variances: TypeAlias = list[tuple[LevelCell, int]]
+type Variances = list[tuple[LevelCell, int]]
 """The change that a stocktake makes to each level."""
 
 # --- recording --------------------------------------------------------------------------------

@@ -1,7 +1,5 @@
 """Back up a store that has no journal, whether or not a process has it open."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

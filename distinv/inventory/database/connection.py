@@ -1,7 +1,5 @@
 """The connection of a state machine to its store, which is a file or a database in memory."""
 
-from __future__ import annotations
-
 import logging
 import sqlite3
 import weakref

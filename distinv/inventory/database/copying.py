@@ -4,8 +4,6 @@ A backup, an archive or a salvaged store is built in `staging`, checked with `in
 and given its name by `publish`. A crash therefore never leaves a partial file under that name.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import sqlite3

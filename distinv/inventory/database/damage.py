@@ -1,7 +1,5 @@
 """Recognition of the SQLite errors that mean bad bytes, as opposed to a full or failing disk."""
 
-from __future__ import annotations
-
 import sqlite3
 
 from distinv.errors import StorageError, StoreDamaged

@@ -5,8 +5,6 @@ marker is a special value in both copies of SQLite's change counter. Damage to o
 other. Opening the file as a store, with any release, changes both in one transaction.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 from io import BufferedIOBase

@@ -1,7 +1,5 @@
 """Errors of the file system, worded for somebody who copies or checks a store."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Iterator
 from contextlib import contextmanager

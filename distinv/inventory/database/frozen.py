@@ -1,7 +1,5 @@
 """A second connection to a store, which keeps showing one state while commands continue."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from traceback import clear_frames

@@ -1,7 +1,5 @@
 """Consistency checks of the key table and the indexes against the ledger, in constant memory."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from distinv._util.progress import tracked

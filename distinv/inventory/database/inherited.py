@@ -4,8 +4,6 @@ Closing rolls back the parent's transaction in their shared memory. It can also 
 write-ahead log that has the same name, and with it acknowledged commands.
 """
 
-from __future__ import annotations
-
 import atexit
 import os
 import sqlite3

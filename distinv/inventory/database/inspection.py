@@ -1,11 +1,8 @@
 """Read and check the file of a store, or a copy of it."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Callable
 from pathlib import Path
-from typing import TypeVar
 
 from distinv._util.progress import report
 from distinv.errors import StorageError
@@ -14,10 +11,8 @@ from distinv.inventory.database.contents import Database, read_state
 from distinv.inventory.database.read_only import read_store
 from distinv.inventory.database.schema import NewerSchema, check_copy
 
-T = TypeVar("T")
 
-
-def read_with(store: Path, read: Callable[[Database], T]) -> T:
+def read_with[T](store: Path, read: Callable[[Database], T]) -> T:
     """Call `read` with a connection to the store. Raises StorageError."""
     try:
         return read_store(store, read)

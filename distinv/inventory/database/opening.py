@@ -5,8 +5,6 @@ those rows alone, never from the current levels. Damage that predates an archive
 shows up as a difference when the remaining history is replayed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, MutableMapping
 from typing import Any, TypeAlias, TypeVar
 

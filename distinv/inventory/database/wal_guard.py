@@ -8,8 +8,6 @@ This module repeats both locks as open file description locks, which belong to o
 Only Linux has them. `StoreFile.check_in_place` detects a deleted log on every system.
 """
 
-from __future__ import annotations
-
 import os
 import struct
 import sys

@@ -7,8 +7,6 @@ A page that stays outdated is damage like any other, which the checksums of the 
 See sqlite.org/fileformat2.html for the format.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterator, Sequence
 from pathlib import Path

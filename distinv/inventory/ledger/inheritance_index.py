@@ -16,8 +16,6 @@ Invariants:
    Like other optional work, indexing stops at the first damage.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from distinv._util.work import reporting_work

@@ -5,8 +5,6 @@ is ordered by seq, for later reversals and for archiving, which has removed the 
 The keys are blobs that start with NUL, unlike those of references and of former units.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from distinv.inventory.database.contents import Database

@@ -3,8 +3,6 @@
 Each page scans a bounded number of rows, so a page can be short and still have a `next` cursor.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from distinv.config import Limits

@@ -8,8 +8,6 @@ converted to blocks.
 Block boundaries are not replicated, so they may differ between servers.
 """
 
-from __future__ import annotations
-
 import zlib
 from bisect import bisect_left
 from collections.abc import Iterator, Sequence

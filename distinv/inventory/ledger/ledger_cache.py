@@ -1,18 +1,12 @@
 """The cache in which history queries keep work that their next page would otherwise repeat."""
 
-from __future__ import annotations
-
 from collections import OrderedDict
-from typing import Generic, TypeVar
-
-K = TypeVar("K")
-V = TypeVar("V")
 
 _ENTRY_BYTES = 500
 """Memory that an entry takes apart from its contents."""
 
 
-class SizedCache(Generic[K, V]):
+class SizedCache[K, V]:
     """A cache of bounded memory, which evicts the least recently used values."""
 
     def __init__(self, size_bytes: int) -> None:

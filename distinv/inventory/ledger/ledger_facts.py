@@ -5,8 +5,6 @@ them, and the history of earlier releases has the facts too. Only reversals and 
 and the movements whose cause differs from `causes.evident_cause`.
 """
 
-from __future__ import annotations
-
 import msgspec
 from msgspec.structs import asdict, replace
 

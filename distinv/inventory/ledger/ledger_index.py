@@ -17,14 +17,12 @@ The indexes are not replicated state. A lookup returns candidates, which the cal
 the ledger, so neither hash collisions nor the timing of steps can affect an outcome.
 """
 
-from __future__ import annotations
-
 import mmap
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator
 from hashlib import blake2b
 from itertools import chain
-from typing import ClassVar, TypeAlias
+from typing import ClassVar
 
 from distinv.errors import StoreDamaged
 from distinv.inventory.database.contents import Database
@@ -49,7 +47,7 @@ _RUN_ENTRIES = 1_024
 _SAMPLE_GROUP = 32
 """One of this many seqs is sampled. `verify` expects the same samples, so never change them."""
 
-_Packed: TypeAlias = bytes | bytearray
+type _Packed = bytes | bytearray
 _EMPTY_HASHES = {size: blake2b(digest_size=size) for size in (4, 6)}
 _from_bytes = int.from_bytes
 

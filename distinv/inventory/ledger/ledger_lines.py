@@ -12,8 +12,6 @@ Rows enter the cache through checked reads, and never change, so the cache affec
 cost is the equivalent number of scanned rows, each of which takes about a microsecond.
 """
 
-from __future__ import annotations
-
 from array import array
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -161,7 +159,7 @@ class _JoinedRow(msgspec.Struct, gc=False):
         return excerpt
 
 
-_EncodedLine: TypeAlias = tuple[msgspec.Raw, int, int, int]
+type _EncodedLine = tuple[msgspec.Raw, int, int, int]
 """The fields of a `SkuLine`."""
 _Position: TypeAlias = tuple[int, int]
 """A `ledger_table.HistoryPosition`."""

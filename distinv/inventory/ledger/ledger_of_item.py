@@ -8,8 +8,6 @@ Some programs read only one page. Each phase of a page therefore also continues 
 commands with `Limits.page_scan_rows` lines in all.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import TypeAlias
 

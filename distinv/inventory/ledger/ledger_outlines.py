@@ -4,8 +4,6 @@ An *outline* has a command's operations without their lines, so it is small even
 delivery. It explains most entries. The lines are decoded only for the others.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from operator import attrgetter
 
@@ -307,7 +305,7 @@ def has_kind(body: bytes, kinds: frozenset[int]) -> bool:
     """Return whether a row has an effect of these kinds. Damage is left to the full decoding."""
     try:
         starts = _decode_starts(body)
-    except (msgspec.MsgspecError, ValueError, RecursionError):
+    except msgspec.MsgspecError, ValueError, RecursionError:
         return False
     return not kinds.isdisjoint([start.kind for start in starts])
 
@@ -316,7 +314,7 @@ def may_need_facts(body: bytes, kinds: frozenset[int]) -> bool:
     """Like `has_kind`, but also true if a reason may override an effect's evident cause."""
     try:
         effects = _decode_reasons(body)
-    except (msgspec.MsgspecError, ValueError, RecursionError):
+    except msgspec.MsgspecError, ValueError, RecursionError:
         return has_kind(body, kinds)
     for effect in effects:
         if effect.kind in kinds:
@@ -333,7 +331,7 @@ def may_inherit_reference(body: bytes) -> bool:
         if body[0] == _ARRAY_OF_ONE and body[2] != _REVERSE:
             return False  # This rules out most rows without decoding them.
         effects = _decode_abouts(body)
-    except (msgspec.MsgspecError, ValueError, IndexError, RecursionError):
+    except msgspec.MsgspecError, ValueError, IndexError, RecursionError:
         return True  # Reading the outline reports the damage.
     for effect in effects:
         if not effect.about.reference:

@@ -5,8 +5,6 @@ follows the reversal tables from the oldest commands with the reference on. If t
 come first, it also scans the ledger from its end.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator
 from heapq import merge

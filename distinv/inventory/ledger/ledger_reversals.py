@@ -8,8 +8,6 @@ the opposite of that line's breakdown. So have other reversals, except that sold
 back as returned, and shipped goods can be left out of the stock.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from distinv._util.work import report_work

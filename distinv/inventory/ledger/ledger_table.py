@@ -4,8 +4,6 @@ New rows are buffered until the next database write. The most recently written r
 memory. Watchers can therefore be served without reading the database or forcing an early write.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterator
 from heapq import merge

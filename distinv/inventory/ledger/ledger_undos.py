@@ -5,8 +5,6 @@ a row's reference must list it too, or an undone delivery would still count for 
 can undo the rows of several references, so such a query shows only that reference's *share*.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import NamedTuple, TypeAlias
 

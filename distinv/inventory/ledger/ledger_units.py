@@ -1,7 +1,5 @@
 """The unit and scale in which ledger entries were booked, if their items have changed since."""
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable
 from itertools import pairwise

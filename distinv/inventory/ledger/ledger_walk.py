@@ -1,7 +1,5 @@
 """A walk backward along the chains of a SKU's levels, which can be continued by a later request."""
 
-from __future__ import annotations
-
 from array import array
 from bisect import bisect_left, bisect_right
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Conversion of the seq or time in a query to a position in the history."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Finds the reversals that concern an order, whatever references they were given."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import islice
 

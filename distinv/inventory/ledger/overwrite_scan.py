@@ -7,8 +7,6 @@ level that has hardly moved since the mistake needs no scan, because its own cha
 None of this is replicated state, and no answer depends on what was asked before.
 """
 
-from __future__ import annotations
-
 from attrs import Factory, define
 
 from distinv._util.work import report_work

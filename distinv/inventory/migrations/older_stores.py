@@ -3,8 +3,6 @@
 Needed by: stores that began under protocol 1 or 2.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from distinv.inventory.database.contents import Database, StoreState

@@ -6,8 +6,6 @@ Protocol 1 stores formatted messages in the replicated state, so they must be id
 server. Never change these templates.
 """
 
-from __future__ import annotations
-
 from distinv.inventory.protocol.outcomes import CodedRejection, TextRejection
 from distinv.inventory.protocol.rejections import Reason, message_of
 

@@ -3,8 +3,6 @@
 Needed by: log entries of protocols 1 and 2.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

@@ -7,8 +7,6 @@ is entered, even if it is back-dated. Protocols 1 and 2 knew no time of a count 
 remembers each level's last count, and the one before it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from msgspec.structs import replace

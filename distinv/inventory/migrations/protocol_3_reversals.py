@@ -7,8 +7,6 @@ change there, and reversing a reversal restores no allowance. Protocol 3 added p
 returns and late movements.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import NamedTuple
 

@@ -3,8 +3,6 @@
 Needed by: log entries of protocols 1 to 4.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from distinv.inventory.database.table import Row

@@ -3,8 +3,6 @@
 Needed by: log entries of protocol 8.
 """
 
-from __future__ import annotations
-
 from distinv.inventory.protocol.commands import Command
 from distinv.inventory.protocol.rejections import Reason, error_of
 from distinv.wire.versions import Since

@@ -3,8 +3,6 @@
 Needed by: log entries of protocols 5 to 9.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from distinv.inventory.apply import stocktake_steps

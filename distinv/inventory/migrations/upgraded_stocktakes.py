@@ -3,8 +3,6 @@
 Needed by: open stocktakes with lines that were recorded under protocols 1 to 3.
 """
 
-from __future__ import annotations
-
 from distinv.inventory.apply import counting, stocktake_rows, stocktake_steps
 from distinv.inventory.apply.timeline import Timeline
 from distinv.inventory.apply.transaction import (

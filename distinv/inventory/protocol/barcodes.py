@@ -1,7 +1,5 @@
 """The codes by which an item can be found. Servers and clients must derive them identically."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from distinv.model import AttributeValue

@@ -1,7 +1,5 @@
 """The stock digest and the command hash, which clients and servers must compute identically."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from functools import cache
 from hashlib import blake2b, sha256

@@ -1,7 +1,5 @@
 """The key of a stock level, which servers, clients and the importer share."""
 
-from __future__ import annotations
-
 from typing import TypeAlias
 
 LevelKey: TypeAlias = tuple[str, str]

@@ -10,8 +10,6 @@ copies a record into a cluster that is no partition, so there are two exceptions
 - The cluster already has foreign items, as after an earlier merge. See `is_left_over`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from hashlib import sha256

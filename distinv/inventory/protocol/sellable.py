@@ -1,7 +1,5 @@
 """The rule for how many units can be sold, which servers and `LiveStock` must apply alike."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Protocol
 

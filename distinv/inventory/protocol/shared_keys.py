@@ -4,8 +4,6 @@ Any worker of a shop may resume an order or an import, so these keys do not belo
 user. Clients of earlier releases send them too, so they are recognized by their forms.
 """
 
-from __future__ import annotations
-
 import re
 
 from distinv.inventory.protocol.commands import Command

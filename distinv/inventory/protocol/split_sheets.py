@@ -5,8 +5,6 @@ Invariant: a sheet's key resolves to a receipt only if every line is recorded. T
 resolves it must therefore follow the marks to the last part, which proves all earlier ones.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from hashlib import blake2b

@@ -5,8 +5,6 @@ rejects such additions, because the store must be strict. Clients use this modul
 additions instead.
 """
 
-from __future__ import annotations
-
 from functools import cache
 from typing import Any
 

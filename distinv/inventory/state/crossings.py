@@ -3,8 +3,6 @@
 A search writes to the database, so it must not run while a command can still be rolled back.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Callable, Iterable, Iterator
 from heapq import nlargest

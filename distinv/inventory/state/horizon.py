@@ -12,8 +12,6 @@ Invariants:
    servers therefore have the same rows and the same state digest.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from distinv.inventory.protocol.history import Record

@@ -1,7 +1,5 @@
 """A Bloom filter that recognizes most new idempotency keys without a database lookup."""
 
-from __future__ import annotations
-
 from itertools import islice
 from zlib import crc32
 

@@ -10,8 +10,6 @@ A full table rejects new keys instead of evicting old ones early. Each log entry
 bounded number of rows, so that the first command after an idle week does not stall.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from distinv.config import KEYS_MAX_BEFORE_PROTOCOL_3, NO_KEY_LIMIT, Limits

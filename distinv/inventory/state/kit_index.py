@@ -3,8 +3,6 @@
 The index is derived from the items when a store is opened, and is not replicated.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 
 from distinv.errors import StoreDamaged

@@ -4,10 +4,7 @@ Open records are kept in memory because they can still change. A closed record s
 until it is archived, like a ledger row. Ids are assigned in order and never reused.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
-from typing import Generic, TypeVar
 
 import msgspec
 from msgspec.structs import astuple
@@ -23,8 +20,6 @@ from distinv.inventory.protocol.outcomes import (
 )
 from distinv.inventory.protocol.rejections import Reason
 from distinv.inventory.state.horizon import NO_HORIZON
-
-R = TypeVar("R", ReservationRow, CountRow)
 
 _encode = msgspec.msgpack.Encoder().encode
 _MISSING = {
@@ -47,7 +42,7 @@ def encode_row(row: ReservationRow | CountRow) -> bytes:
     return _encode((row.__struct_config__.tag, *astuple(row)[: PROTOCOL_2_FIELDS[ReservationRow]]))
 
 
-class NumberedTable(Generic[R]):
+class NumberedTable[R: (ReservationRow, CountRow)]:
     """A table of reservations or stocktakes. Rows are immutable, and updates replace them."""
 
     def __init__(self, table: Table, kind: type[R], closed_state: int) -> None:

@@ -10,8 +10,6 @@ by previously restored clusters. The clock provides an upper bound: numbering re
 that a very busy cluster would have reached by running since `_EPOCH_US`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import msgspec

@@ -4,8 +4,6 @@ This reads the stored last counts and the open stocktakes, and not the ledger. I
 counts without a variance and archived ones, but none that were discarded or reversed.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from operator import attrgetter
 

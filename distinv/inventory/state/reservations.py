@@ -1,7 +1,5 @@
 """The reservation table and its queue of deadlines."""
 
-from __future__ import annotations
-
 from heapq import heapify, heappop, heappush
 
 import msgspec

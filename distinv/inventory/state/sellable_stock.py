@@ -1,7 +1,5 @@
 """The sellable stock of many items, with a bound on the number of levels that one query reads."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from distinv.config import Limits

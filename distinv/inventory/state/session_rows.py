@@ -1,7 +1,5 @@
 """Storage of session rows."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from distinv.core.sessions import Session, decode_session, encode_session

@@ -4,8 +4,6 @@ They have a table of their own, because a new column of `levels` would change th
 Few levels are short, so the table is kept in memory, and loading a level needs no second read.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 
 from distinv.inventory.database.contents import Database

@@ -1,7 +1,5 @@
 """Two small tables of schema 5, which are read on demand: last counts and partial reversals."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TypeAlias
 

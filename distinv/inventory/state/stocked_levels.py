@@ -5,8 +5,6 @@ can miss a damaged row, but the location knows how many of its levels have stock
 exists for empty levels, so a list that includes them cannot use this search.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from distinv.inventory.database.contents import Database

@@ -1,7 +1,5 @@
 """The `server-addresses` file, which keeps a server's `AddressHints`: a checksum, and then JSON."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import msgspec

@@ -4,8 +4,6 @@ cluster <16 hex digits>
 server <16 hex digits>    one line for each id, oldest first
 """
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

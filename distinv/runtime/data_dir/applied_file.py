@@ -9,8 +9,6 @@ The file is never synced. After a power failure it may name an earlier entry, bu
 uncommitted entry.
 """
 
-from __future__ import annotations
-
 import os
 import struct
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The `watched-copies` file, which keeps a server's `CopyRecords`: a checksum, and then JSON."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from distinv.runtime.data_dir.small_files import read_checked_json, save_checked_json

@@ -19,8 +19,6 @@ room, or if two newer ones have lasting damage too.
 Deleting a folder removes only the server's own files (`own_files.py`).
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 from contextlib import suppress

@@ -7,8 +7,6 @@ A server that is restarted with the old key therefore continues with the cluster
 server that is given a key it has never seen uses only that key.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Callable, Sequence

@@ -1,10 +1,7 @@
 """Keeps a server's cluster, its removal and its notes on other servers outside its journal."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import TypeAlias
 
 from distinv.entry import NodeId
 from distinv.errors import StorageError
@@ -20,7 +17,7 @@ from distinv.server.peers.copy_records import NO_COPIES
 from distinv.transport.api import Address
 from distinv.wire.messages import CopyRecords
 
-RunInThread: TypeAlias = Callable[[Callable[[], None]], Awaitable[None]]
+type RunInThread = Callable[[Callable[[], None]], Awaitable[None]]
 
 
 class MembershipFiles:

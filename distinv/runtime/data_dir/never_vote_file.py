@@ -3,8 +3,6 @@
 server <16 hex digits> since <index of a voter set>
 """
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

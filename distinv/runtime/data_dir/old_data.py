@@ -13,8 +13,6 @@ written no new data at that point. The next process that opens the data director
 archiving. If there is no such folder, no files have been moved.
 """
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Sequence
 from pathlib import Path
@@ -195,7 +193,7 @@ def _successor_in(folder: Path) -> int:
     """Read the cluster id from an archive's `successor` file. Return 0 if that fails."""
     try:
         return int((folder / SUCCESSOR).read_text("ascii"), 16) & ((1 << 63) - 1)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return 0
 
 

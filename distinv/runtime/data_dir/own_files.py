@@ -4,8 +4,6 @@ Invariant: a server moves and deletes only what this module lists. Anything else
 operator, even inside one of the server's folders, where release 0.5 may have moved it.
 """
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 from pathlib import Path

@@ -3,8 +3,6 @@
 No server deletes the file. `restore` and `recover` create a data directory without it.
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from shlex import quote

@@ -1,10 +1,7 @@
 """Saving and reading the small text files of a data directory."""
 
-from __future__ import annotations
-
 import zlib
 from pathlib import Path
-from typing import TypeVar
 
 import msgspec
 
@@ -12,8 +9,6 @@ from distinv._util.durable import replacement
 from distinv._util.permissions import create_private, keep_mode
 from distinv.runtime.maintenance.ownership import give
 from distinv.storage.failures import disk_failure
-
-_T = TypeVar("_T")
 
 
 def save_text(path: Path, text: str) -> None:
@@ -39,12 +34,12 @@ def save_checked_json(path: Path, value: object) -> None:
     save_text(path, f"{checksum(body):08x}\n{body}")
 
 
-def read_checked_json(path: Path, kind: type[_T]) -> _T | None:
+def read_checked_json[T](path: Path, kind: type[T]) -> T | None:
     """Return the saved value, or None if the file is missing, unreadable or damaged."""
     try:
         expected, _, body = path.read_text("utf-8", "replace").partition("\n")
         if expected != f"{checksum(body):08x}":
             return None
         return msgspec.json.decode(body, type=kind)
-    except (OSError, msgspec.DecodeError):
+    except OSError, msgspec.DecodeError:
         return None

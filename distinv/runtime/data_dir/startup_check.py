@@ -9,8 +9,6 @@ snapshot contains only committed entries, so it is safe to restart the journal a
 position. The server's election promise is preserved.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from attrs import evolve

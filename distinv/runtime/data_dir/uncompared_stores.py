@@ -9,8 +9,6 @@ has lasting damage (`kept_stores.py`). Without that exception, damaged stores wo
 for a snapshot. As long as a store exists, the server keeps trying to read it.
 """
 
-from __future__ import annotations
-
 from enum import Enum, auto
 from pathlib import Path
 

@@ -4,8 +4,6 @@ A running server flushes these entries within a second. If the server hangs or w
 are read from its journal and applied to a copy of the store.
 """
 
-from __future__ import annotations
-
 import time
 from contextlib import closing
 from pathlib import Path

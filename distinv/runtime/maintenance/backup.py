@@ -1,7 +1,5 @@
 """Back up a data directory or a store's file. `download` backs up a cluster over the network."""
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 

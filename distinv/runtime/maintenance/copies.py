@@ -1,7 +1,5 @@
 """Copy a store that is not in use. `inventory.database.copying` has the steps for any store."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from distinv._util.reading import copy_file

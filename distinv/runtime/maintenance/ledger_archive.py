@@ -16,8 +16,6 @@ durable under its final name. Before that, a crash changes nothing. After that, 
 the file, verifies it again and repeats the command, which is harmless.
 """
 
-from __future__ import annotations
-
 import os
 import sqlite3
 from collections.abc import Awaitable, Callable
@@ -181,7 +179,7 @@ def _resume(path: Path, before: int | datetime) -> Record:
     verify_checksum(path)
     try:
         state = _state_of(path)
-    except (ConfigError, StorageError):
+    except ConfigError, StorageError:
         state = EMPTY_STATE
     if state.archived_before is None:
         raise ConfigError(taken.format("is not an archive"))

@@ -4,8 +4,6 @@ Surviving servers of the old cluster never mix with the new one; both sides log 
 meet. New servers join it as usual.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import time

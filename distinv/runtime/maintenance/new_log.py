@@ -4,8 +4,6 @@ As with any restore, the result is a new cluster. An existing log is never overw
 source is not modified.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import aclosing, closing
 from datetime import datetime

@@ -5,8 +5,6 @@ atomic, so the new directory is first synced and moved to a folder that outlives
 An interrupted swap can be resumed, and the server does not start until it is finished.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil

@@ -4,8 +4,6 @@ Such an entry stops every server that applies it, on every start. `salvage` save
 before the entry, and the other tools raise `ReplayFailed`, which refers to `salvage`.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager

@@ -7,8 +7,6 @@ of plugins are not in the history, so they keep their latest values.
 Memory use is that of `Replay`, and does not depend on the length of the history.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing
 from datetime import datetime

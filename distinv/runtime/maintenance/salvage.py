@@ -1,7 +1,5 @@
 """Salvage the only copy of a damaged store into a new file, and report what was lost."""
 
-from __future__ import annotations
-
 import os
 import sqlite3
 from contextlib import ExitStack, closing

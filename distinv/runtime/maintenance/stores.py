@@ -1,7 +1,5 @@
 """Find, read and check the file of a store. All maintenance tools share these steps."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from attrs import frozen

@@ -4,8 +4,6 @@ Invariant: a file gets the requested name only after it has been accepted. Neith
 crash can therefore leave a file that the next run would take for the last accepted backup.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable
 from pathlib import Path

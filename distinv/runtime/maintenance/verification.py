@@ -1,7 +1,5 @@
 """Verify a store against its own ledger. The server may be running or stopped."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import aclosing
 from itertools import islice

@@ -4,8 +4,6 @@ Needed by: data directories of releases up to 0.5, which saved no affiliation, a
 schema 1, which have no voters.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from distinv.entry import ORIGIN, EntryKind, decode_voters

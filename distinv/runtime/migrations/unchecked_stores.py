@@ -3,8 +3,6 @@
 Needed by: stores of protocols 1 to 3.
 """
 
-from __future__ import annotations
-
 from distinv.errors import StorageError, StoreDamaged
 from distinv.inventory.apply.machine import StateMachine
 from distinv.runtime.recheck import RecheckHost

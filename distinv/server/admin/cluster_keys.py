@@ -8,8 +8,6 @@ encrypted with the key. A server applies the whole log before it serves clients,
 for a server that was down during the rotation.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from random import Random

@@ -2,8 +2,6 @@
 dropped.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container
 
 from distinv.entry import NodeId

@@ -5,8 +5,6 @@ means that a majority of the remaining voters knows about the change. Until then
 need this server in order to learn of the change (`core/reconfiguration.py`).
 """
 
-from __future__ import annotations
-
 from distinv.config import Timing
 from distinv.core import events
 from distinv.core.sequencer import Sequencer

@@ -8,8 +8,6 @@ is told that the session has expired. It sends the plates again in a new session
 unknown outcome if an earlier attempt is unanswered.
 """
 
-from __future__ import annotations
-
 from distinv.wire.batch import command_hash
 from distinv.wire.messages import Reply, Request, RequestNotAppended
 

@@ -1,7 +1,5 @@
 """The credentials in use that have expired or will expire soon, for the log and the metrics."""
 
-from __future__ import annotations
-
 from attrs import frozen
 
 from distinv._util.throttle import Throttle

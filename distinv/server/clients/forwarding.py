@@ -10,8 +10,6 @@ or the log shows that the session has expired. The follower cannot reject a comm
 because the command may still reach a leader that accepts it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container
 from typing import TypeAlias
 

@@ -14,8 +14,6 @@ Silence is measured in searches instead of time, so that a suspended process doe
 own pause for silence. A replayed beacon counts too, but can only postpone the first command.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from distinv._util.field_types import TEXT_CHARS_MAX

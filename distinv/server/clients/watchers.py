@@ -6,8 +6,6 @@ bounds their cost on a busy server: a watcher that falls behind gets larger resp
 them.
 """
 
-from __future__ import annotations
-
 from attrs import frozen
 
 from distinv.config import Limits, Timing

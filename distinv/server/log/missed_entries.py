@@ -1,7 +1,5 @@
 """Tells whether a gap in a follower's log is the multicast's fault, and whether that recurs."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from attrs import define

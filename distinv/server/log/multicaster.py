@@ -24,8 +24,6 @@ Safety does not depend on this choice. If a message is lost or overtaken when a 
 the follower rejects the next one, and the leader resends the entries.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from itertools import islice

@@ -11,8 +11,6 @@ Invariants:
    the core's watchdog campaigns if no nomination succeeds. For the multicast, see `multicaster.py`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from random import Random

@@ -5,8 +5,6 @@ therefore starts only a handshake. Beacons, which can make a server join or a cl
 follow once the expected server has answered.
 """
 
-from __future__ import annotations
-
 from distinv.entry import NodeId
 from distinv.server.context import Context
 from distinv.server.peers.server_list import ServerList

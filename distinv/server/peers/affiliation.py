@@ -8,8 +8,6 @@ its first snapshot. Invariants:
 2. A server names its former ids to the leader, which gives their votes to running servers.
 """
 
-from __future__ import annotations
-
 from attrs import frozen
 
 from distinv.entry import NodeId

@@ -3,8 +3,6 @@
 Beacons go to all listeners, and the server list goes to connected clients.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """One server's records of the cluster's copies, and how they merge with another server's."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from distinv.entry import Ballot

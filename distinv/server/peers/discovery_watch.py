@@ -4,8 +4,6 @@ A target can be a broadcast address, so targets alone prove no failure. Missing 
 either, because all servers may announce themselves to a single one. A warning needs both.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from distinv._util.throttle import Throttle

@@ -9,10 +9,7 @@ the other servers remember the old cluster when they start over, and notify the 
 The returning server accepts the notification only if it has no leader and no client data.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
-from typing import TypeAlias
 
 from attrs import define, frozen
 
@@ -49,7 +46,7 @@ class Outdated:
     """The damage to the journal, or "" after a rollback."""
 
 
-ResetReason: TypeAlias = Dissolved | Outdated
+type ResetReason = Dissolved | Outdated
 """Reason why a server archives its data and starts over."""
 
 

@@ -18,8 +18,6 @@ The times are accurate only to one round trip. If two processes started less tha
 without seeing each other, both may stop, which is safe. At least one of them always stops.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Callable
 from random import Random

@@ -3,8 +3,6 @@
 These messages need no link, so any process that has the key can send them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

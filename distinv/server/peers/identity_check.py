@@ -7,8 +7,6 @@ Otherwise the server starts. If a duplicate was unreachable during the check, `D
 detects it later.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from random import Random
 

@@ -6,8 +6,6 @@ that only listens, until the cluster proves that it works without this server. A
 serving is that proof: it has every committed entry, and a quorum that can give the new id a vote.
 """
 
-from __future__ import annotations
-
 from attrs import frozen
 
 from distinv._util.throttle import Throttle

@@ -8,8 +8,6 @@ Invariant: a server takes each process to which it is linked for dead during one
 This affects only speed, because the timeout for a silent leader still applies.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from distinv.config import Timing

@@ -22,8 +22,6 @@ A server that has just stopped counts as running until the leader misses it, aft
 link that has just failed counts as working for about six times `compare_us`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from typing import cast
 

@@ -6,8 +6,6 @@ is sampled by index. Samples are keyed by the entry's hash, so servers with diff
 compared.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection
 

@@ -4,8 +4,6 @@ A running server has its promise and its unapplied entries in memory, so damage 
 server only has to compact the log past it, as soon as the store has those entries.
 """
 
-from __future__ import annotations
-
 from distinv.config import SECOND
 from distinv.errors import StorageError
 from distinv.server.background_jobs import BackgroundJob

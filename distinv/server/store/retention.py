@@ -11,8 +11,6 @@ Invariants:
    This outranks invariant 1, because a stuck server must not fill the disks of the others.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from distinv.entry import NodeId

@@ -10,8 +10,6 @@ Servers take precedence over backups: a backup never takes the last place among 
 does not replace a snapshot that a server may still need.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Protocol
 

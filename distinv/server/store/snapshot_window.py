@@ -6,8 +6,6 @@ data waiting at the bottleneck. Heartbeats and client traffic share that queue, 
 by the same small amount on a link of any speed.
 """
 
-from __future__ import annotations
-
 from collections import deque
 
 from distinv.wire.link import SNAPSHOT_WINDOW_CHUNKS

@@ -4,8 +4,6 @@ Every server sends a `StoreReport` at regular intervals. `repair.py` bases its d
 of these reports.
 """
 
-from __future__ import annotations
-
 from attrs import frozen
 
 from distinv.entry import NodeId

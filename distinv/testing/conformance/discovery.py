@@ -1,7 +1,5 @@
 """Conformance suite for discovery plugins."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import AsyncIterator, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager

@@ -1,7 +1,5 @@
 """Conformance suite for election plugins."""
 
-from __future__ import annotations
-
 from random import Random
 from typing import ClassVar, Self
 

@@ -5,8 +5,6 @@ delivers messages from voters only. If `elects` is set, a nominee that is still 
 campaign. Every action that the plugin returns is validated immediately.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from random import Random
 

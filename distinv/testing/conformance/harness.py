@@ -4,14 +4,12 @@ The base class provides an event queue, fires deadlines in time order, and keeps
 messages. It uses no sockets and no clock.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable
 from functools import partial
 from heapq import heappop
 from random import Random
-from typing import Any, Generic, Protocol, TypeVar
+from typing import Any, Protocol
 
 from distinv.entry import NodeId
 from distinv.testing.virtual_network import EventQueue
@@ -29,11 +27,7 @@ class Machine(Protocol):
     def on_deadline(self, now: int) -> Iterable[Any]: ...
 
 
-MachineT = TypeVar("MachineT", bound=Machine)
-ActionT = TypeVar("ActionT")
-
-
-class Harness(EventQueue, ABC, Generic[MachineT, ActionT]):
+class Harness[MachineT: Machine, ActionT](EventQueue, ABC):
     """A set of state machines, keyed by server id. Subclasses populate `machines`."""
 
     def __init__(self, seed: int) -> None:

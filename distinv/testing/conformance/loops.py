@@ -1,7 +1,5 @@
 """Base class for the suites of plugins that do I/O. It runs each test on asyncio and trio."""
 
-from __future__ import annotations
-
 from importlib.util import find_spec
 from typing import Self
 

@@ -1,7 +1,5 @@
 """Conformance suite for multicast plugins: delivery is FIFO per sender, without gaps."""
 
-from __future__ import annotations
-
 from random import Random
 from typing import ClassVar, Self
 

@@ -5,8 +5,6 @@ duplicated and reordered. The harness records the messages sent and delivered fo
 servers, and `check` compares the two.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from random import Random

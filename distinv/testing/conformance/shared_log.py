@@ -1,7 +1,5 @@
 """Conformance suite for shared logs: the guarantees that can be tested without faults."""
 
-from __future__ import annotations
-
 import secrets
 import time
 from collections.abc import AsyncIterator, Sequence

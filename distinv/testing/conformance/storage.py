@@ -1,7 +1,5 @@
 """Conformance suite for storage plugins."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import threading

@@ -1,7 +1,5 @@
 """Sample records for the storage suite, and helpers that damage files and kill writers."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

@@ -1,7 +1,5 @@
 """Base class of the conformance suites, and shared checks for purity and memory growth."""
 
-from __future__ import annotations
-
 import builtins
 import gc
 import random as random_module

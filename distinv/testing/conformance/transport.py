@@ -1,7 +1,5 @@
 """Conformance suite for transport plugins."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import AsyncIterator, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager

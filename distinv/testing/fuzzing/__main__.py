@@ -1,7 +1,5 @@
 """Command line of the fuzzer, `python -m distinv.testing.fuzzing` (docs/extend/contributing.md)."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """Sizes of the in-memory tables of servers and clients, and the limits that they must respect."""
 
-from __future__ import annotations
-
 from typing import Any, NamedTuple
 
 from distinv.client.session import ClientSession

@@ -1,7 +1,5 @@
 """Run fuzzing campaigns, and report each failure with a command that reproduces it."""
 
-from __future__ import annotations
-
 import json
 import resource
 import time

@@ -3,8 +3,6 @@
 The network loses nothing and no server fails, so any failure is caused by the fuzzer's inputs.
 """
 
-from __future__ import annotations
-
 from random import Random
 
 from attrs import evolve

@@ -1,7 +1,5 @@
 """Coverage-guided fuzzing of the same targets with atheris."""
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Registry of fuzz targets."""
 
-from __future__ import annotations
-
 from distinv.errors import ConfigError
 from distinv.testing.fuzzing.target import Target
 from distinv.testing.fuzzing.targets import (

@@ -5,8 +5,6 @@ generates inputs and feeds them to the code under test. `feed` catches expected 
 counts them as outcomes, so any exception that escapes is a failure.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
 from random import Random

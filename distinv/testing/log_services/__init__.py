@@ -8,8 +8,6 @@ This package works only on Linux. Example::
         await service.heal()
 """
 
-from __future__ import annotations
-
 from distinv.errors import ConfigError
 from distinv.testing.log_services.nats import NatsService
 from distinv.testing.log_services.postgresql import PostgresqlService

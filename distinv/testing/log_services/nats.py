@@ -1,7 +1,5 @@
 """NATS JetStream on loopback, with one or three nodes that sync every write."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import signal

@@ -1,7 +1,5 @@
 """PostgreSQL on loopback, as a single server or as a primary with two quorum standbys."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

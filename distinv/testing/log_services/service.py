@@ -1,7 +1,5 @@
 """Base class that manages a log service's processes, ports and files, and injects faults."""
 
-from __future__ import annotations
-
 import os
 import secrets
 import shutil
@@ -14,7 +12,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import ExitStack, suppress
 from pathlib import Path
-from typing import Any, ClassVar, Self, TypeVar
+from typing import Any, ClassVar, Self
 
 import anyio
 import anyio.to_thread
@@ -29,8 +27,6 @@ HOST = "127.0.0.1"
 _DEADLINE_S = 90
 """Timeout that allows for startup or an election on a very busy machine."""
 _POLL_S = 0.05
-
-T = TypeVar("T")
 
 
 class LogService(ABC):
@@ -227,7 +223,7 @@ class LogService(ABC):
         assert self._watchdog.stdin is not None
         self._watchdog.stdin.write(f"{' '.join(map(str, pids))}\n".encode())
 
-    async def _until(self, what: str, check: Callable[[], Awaitable[T | None]]) -> T:
+    async def _until[T](self, what: str, check: Callable[[], Awaitable[T | None]]) -> T:
         """Poll `check` until it returns a truthy value, and return that value."""
         failure = ""
         with anyio.move_on_after(_DEADLINE_S):

@@ -6,8 +6,6 @@ not be enough, because it would leave paused PostgreSQL child processes behind. 
 only the standard library, so that it starts quickly.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 import shutil
@@ -23,7 +21,7 @@ def _status(pid: int) -> tuple[bytes, int]:
     """Return a process's state and parent pid."""
     try:
         state, parent = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[:2]
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return b"X", 0
     return state, int(parent)
 

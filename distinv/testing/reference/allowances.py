@@ -4,8 +4,6 @@ The allowance is kept for each `Part`, so that nobody can take back more than wa
 reversal appends a new total, and so the allowance at any earlier seq can be looked up.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from math import inf
 

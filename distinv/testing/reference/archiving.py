@@ -1,7 +1,5 @@
 """Archiving in the reference model. Unlike the other commands, it has no client method."""
 
-from __future__ import annotations
-
 from zlib import crc32
 
 import msgspec

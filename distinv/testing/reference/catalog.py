@@ -1,7 +1,5 @@
 """Items, barcodes, locations and reorder points in the reference model."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

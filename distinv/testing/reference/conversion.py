@@ -1,7 +1,5 @@
 """Conversion between the model's dictionaries and distinv's own types."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime, timedelta
 from functools import cache

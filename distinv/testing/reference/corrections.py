@@ -4,8 +4,6 @@ A correction happens at the time of its mistake. If a count has followed the mis
 already put the level right, and `on_hand` stays as it is.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from distinv.testing.reference import allowances

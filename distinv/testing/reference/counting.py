@@ -4,8 +4,6 @@ A count has *seen* every movement that happened before it, whenever that movemen
 movement must not change `on_hand` again. `shelf` has the rule for counts and corrections.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from distinv.testing.reference.parts import measured, with_parts

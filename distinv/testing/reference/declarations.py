@@ -1,11 +1,9 @@
 """The registry of the model's commands and queries, and the source of their random arguments."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from random import Random
-from typing import Any, TypeAlias, TypeVar
+from typing import Any, TypeAlias
 
 from attrs import Factory, frozen
 
@@ -13,8 +11,6 @@ from distinv.model import EPOCH, MAIN, Line
 from distinv.testing.reference.quantities import Quantities
 from distinv.testing.reference.rows import Row
 from distinv.testing.reference.state import OPEN_STATES, State
-
-T = TypeVar("T")
 
 Operation: TypeAlias = tuple[str, Row]
 """The name of a command, and its keyword arguments."""
@@ -69,7 +65,7 @@ class Draw:
             arguments["occurred_at"] = now - timedelta(seconds=self.one(0, 0.1, 1, 2, 299))
         return arguments
 
-    def one(self, *choices: T) -> T:
+    def one[T](self, *choices: T) -> T:
         """Draw one of the choices."""
         return self.random.choice(choices)
 
@@ -145,7 +141,6 @@ class Draw:
 
 
 Drawer: TypeAlias = Callable[[Draw, State], Row]
-Function = TypeVar("Function", bound=Callable[..., Any])
 
 
 @frozen
@@ -181,7 +176,7 @@ def is_sale_kind(kind: str) -> bool:
     return kind in COMMANDS and COMMANDS[kind].is_sale
 
 
-def command(
+def command[Function: Callable[..., Any]](
     draw: Drawer,
     *,
     reason: str = "",
@@ -203,7 +198,9 @@ def command(
     return declare
 
 
-def query(draw: Drawer = lambda draw, state: {}) -> Callable[[Function], Function]:
+def query[Function: Callable[..., Any]](
+    draw: Drawer = lambda draw, state: {},
+) -> Callable[[Function], Function]:
     """Declare a query. For a paged query, the function returns the rows of all pages."""
 
     def declare(run: Function) -> Function:

@@ -1,7 +1,5 @@
 """The order of counts and events in the reference model, as far as the store can know it."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from enum import Enum, auto
 

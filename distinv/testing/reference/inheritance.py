@@ -1,7 +1,5 @@
 """The references that ledger entries without one inherit from the entries that they undo."""
 
-from __future__ import annotations
-
 from attrs import frozen
 
 from distinv.testing.reference.declarations import is_sale_kind

@@ -1,7 +1,5 @@
 """Kits in the reference model: their definition, and the replacement of their lines."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from distinv.model import Line

@@ -3,8 +3,6 @@
 An overwrite sets a level without being a count. Only the importer and older clients send one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from distinv.testing.reference import allowances

@@ -4,8 +4,6 @@ A line is *uncertain* if goods moved between its first and its last part. Empty 
 are parts only if goods arrived before the first shelf with units was counted.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 

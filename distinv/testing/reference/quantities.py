@@ -1,7 +1,5 @@
 """Quantities by stock level, and their conversion to and from order lines."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple, TypeAlias

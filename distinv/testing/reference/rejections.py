@@ -1,14 +1,10 @@
 """The model's way to reject a command or query, and the checks that several of them make."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 from distinv.testing.reference.quantities import LevelKey, Quantities
 from distinv.testing.reference.rows import Row
-
-T = TypeVar("T")
 
 
 class Rejection(Exception):
@@ -19,7 +15,7 @@ class Rejection(Exception):
         self.error: Row = {"code": code, **details}
 
 
-def find(table: Mapping[Any, T], key: object, code: str) -> T:
+def find[T](table: Mapping[Any, T], key: object, code: str) -> T:
     """Return a table's row, or reject with `code` if there is none."""
     if key not in table:
         raise Rejection(code)

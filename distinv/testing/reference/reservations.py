@@ -4,8 +4,6 @@ An open reservation is *held* until a deadline, *committed* without one, or *wai
 as a backorder. Its `lines` are the open units, and `fulfilled` the units that have been shipped.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Sequence

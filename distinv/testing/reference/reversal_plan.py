@@ -3,8 +3,6 @@
 In a *return*, goods really move. A *correction* undoes an entry that was wrong from the start.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from attrs import frozen

@@ -5,8 +5,6 @@
 `undoing` restores an allowance if a reversal is itself reversed.
 """
 
-from __future__ import annotations
-
 from distinv.testing.reference import allowances
 from distinv.testing.reference.corrections import book_correction, events_of, reverses_counts
 from distinv.testing.reference.counting import book, uncounted

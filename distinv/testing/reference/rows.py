@@ -1,7 +1,5 @@
 """Rows, which are the dictionaries that stand for all of distinv's values in the model."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any, TypeAlias
 

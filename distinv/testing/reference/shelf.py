@@ -9,8 +9,6 @@ figure from which the store continues after a plain `set_on_hand`. The store's
 limit on the length of a history is not modelled.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from math import inf
 from typing import NamedTuple

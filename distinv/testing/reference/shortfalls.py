@@ -7,8 +7,6 @@ A request is rejected if it needs a larger shortfall, but a movement that has *h
 Ledger entries of the kind "shortfall" keep the sum of all entries equal to the stock on hand.
 """
 
-from __future__ import annotations
-
 from distinv.testing.reference.quantities import LevelKey, Quantities
 from distinv.testing.reference.state import State
 

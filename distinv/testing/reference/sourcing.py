@@ -4,8 +4,6 @@ A *fixed* line is taken from the location that it names. The *loose* lines are t
 order's `locations`: from the first that has all of them, or else from each in turn.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 

@@ -4,8 +4,6 @@ A command runs on a copy of the state, so it may raise `Rejection` at any point.
 shallow, so always replace a row instead of mutating it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Any, NamedTuple
 

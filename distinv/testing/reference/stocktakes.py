@@ -5,8 +5,6 @@ stocktake later adds the difference, called the *variance*, so that sales in bet
 line is *superseded* once a newer figure for its level exists, and then changes nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from distinv.model import MAIN, Line

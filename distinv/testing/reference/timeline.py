@@ -5,8 +5,6 @@ time and a place in the log, which decides between equal times. That place is th
 and a *step*, which is the position of an operation in its command, counted from 1.
 """
 
-from __future__ import annotations
-
 from math import inf
 from typing import NamedTuple, TypeAlias
 

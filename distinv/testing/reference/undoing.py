@@ -5,8 +5,6 @@ in turn, they are used up again, and so on. In this module, `seq` is the command
 reversed, and its *targets* are the earlier commands whose allowances it changed.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 
 from distinv.testing.reference import allowances

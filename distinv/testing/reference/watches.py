@@ -1,7 +1,5 @@
 """The changes and signals that a watch reports, without their resume tokens."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Compares elections by running the schedule `leader-crash` for several sizes and loss rates."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 from itertools import product

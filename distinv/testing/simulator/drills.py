@@ -4,8 +4,6 @@ All leave a cluster that works, so the checks of safety and liveness alone would
 handled them badly.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from itertools import combinations
 from random import Random

@@ -1,7 +1,5 @@
 """Misbehaving election plugins, which must neither violate safety nor prevent progress."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from distinv.election.api import (

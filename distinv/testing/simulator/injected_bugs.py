@@ -5,8 +5,6 @@ test tools can enable them (`distinv simulate --inject-bug NAME`); production co
 switch.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from typing import Any

@@ -4,8 +4,6 @@ The other cluster and the newcomers run the real code, but outside the checkers,
 history.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The settings and faults of a simulated run, generated from a seed."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from random import Random
 from typing import Any

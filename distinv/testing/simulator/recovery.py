@@ -4,8 +4,6 @@ A cluster is at *full strength* if every server has caught up and has an intact 
 and as many servers vote as possible. A *setback* is a fault that hits a minority of such a cluster.
 """
 
-from __future__ import annotations
-
 from random import Random
 
 from distinv.core.bootstrap import odd_voters

@@ -5,8 +5,6 @@ never happens, the run fails. Delays, losses, clocks, disks, clients and electio
 the seed, so each seed tests the script under different conditions.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator
 from random import Random
 from typing import TypeAlias
@@ -54,7 +52,7 @@ class Heal:
     servers: tuple[SimServer, ...]
 
 
-Script: TypeAlias = Generator[Until | Heal, None, None]
+Script: TypeAlias = Generator[Until | Heal]
 
 
 class SituationMissed(Exception):

@@ -4,8 +4,6 @@ The first phase injects faults. In the second phase at least a quorum of servers
 cluster must make progress.
 """
 
-from __future__ import annotations
-
 import logging
 import traceback
 from collections.abc import Iterator

@@ -7,8 +7,6 @@ A campaign always cleans up its processes, namespaces and mounts. The servers' d
 the history are kept only if the campaign fails.
 """
 
-from __future__ import annotations
-
 import re
 import shutil
 import signal
@@ -230,7 +228,7 @@ class _Campaign:
             outcome.problems.append(Problem("servers", str(failure)))
         except WorkloadFailed as failure:
             outcome.problems.append(Problem("progress", str(failure)))
-        except (_Interrupted, ConfigError):
+        except _Interrupted, ConfigError:
             raise
         except Exception as error:  # Keep the evidence even if the campaign itself has a bug.
             text = "".join(traceback.format_exception(error))

@@ -7,8 +7,6 @@ It also adds two options that the production command does not have. `--twice` ap
 records to the shared log. `--inject-bug` adds a bug, to prove that a campaign detects failures.
 """
 
-from __future__ import annotations
-
 import random
 import sys
 from collections import deque

@@ -11,8 +11,6 @@
 The check takes O(n log n) time for n calls, or a few seconds for 100,000 calls.
 """
 
-from __future__ import annotations
-
 from bisect import bisect
 from collections.abc import Iterable, Iterator
 from functools import cache

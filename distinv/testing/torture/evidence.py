@@ -7,8 +7,6 @@ Each rejected attempt gets its own seq. All other attempts that share an idempot
 one command, which takes effect at most once.
 """
 
-from __future__ import annotations
-
 from typing import Any, NamedTuple
 
 from attrs import define, field, frozen

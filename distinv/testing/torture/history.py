@@ -3,8 +3,6 @@
 The format is documented in docs/extend/contributing.md, so that other checkers can read it.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable
 from datetime import datetime

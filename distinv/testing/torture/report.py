@@ -1,7 +1,5 @@
 """JSON and text reports for a campaign or a checked history."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """Counts the sockets of processes, as evidence of the transport that they really use."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path

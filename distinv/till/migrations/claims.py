@@ -6,8 +6,6 @@ A till no longer makes any. It fulfills those of its receipts, which turns them 
 That needs no key, because the servers never fulfill more than is open.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from contextlib import suppress

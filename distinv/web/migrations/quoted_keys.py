@@ -3,8 +3,6 @@
 Needed by: stores with keys from the HTTP server of release 0.2. A retry would book twice.
 """
 
-from __future__ import annotations
-
 from distinv.client.client import InventoryClient
 from distinv.web.idempotency import is_stored, unquoted
 

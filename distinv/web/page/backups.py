@@ -1,7 +1,5 @@
 """The status of the daily backups, and the download of a new backup."""
 
-from __future__ import annotations
-
 import os
 from functools import partial
 

@@ -5,8 +5,6 @@ belong to the row of their movement, even if they are on another page of the led
 on the page that has its last movement.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
 from operator import attrgetter

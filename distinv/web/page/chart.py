@@ -1,7 +1,5 @@
 """The chart of an item's stock, with each movement at the time at which it happened."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from datetime import datetime

@@ -7,8 +7,6 @@ Two tabs can work at different locations. A cookie only supplies the workplace f
 was typed or bookmarked without one.
 """
 
-from __future__ import annotations
-
 from urllib.parse import quote, unquote
 
 from starlette.responses import Response

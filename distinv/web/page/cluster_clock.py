@@ -5,8 +5,6 @@ seconds decide whether a sale precedes a count, so neither the phone's clock nor
 enough.
 """
 
-from __future__ import annotations
-
 import time
 
 import anyio

@@ -3,8 +3,6 @@
 The answers are booked before the stocktake, whose differences then no longer contain those goods.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from contextlib import suppress
 from datetime import datetime

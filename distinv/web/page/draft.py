@@ -5,8 +5,6 @@ reads the draft from its fields, changes it, and renders it again. A request can
 repeated, also against another process.
 """
 
-from __future__ import annotations
-
 import re
 import secrets
 from collections import Counter

@@ -4,8 +4,6 @@ The operating system's errors are such, and so are those that a server sends as 
 An English page shows their own text, which has more details.
 """
 
-from __future__ import annotations
-
 import errno
 
 from distinv import errors

@@ -1,7 +1,5 @@
 """The history: the ledger, newest first, with filters for a reference, item, location and dates."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from datetime import datetime, time
 from functools import cache

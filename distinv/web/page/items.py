@@ -1,7 +1,5 @@
 """An item's page, with its stock, its latest movements, and forms that book or count it."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial

@@ -1,7 +1,5 @@
 """Kits as the views need them. Commands name the kit, and the servers replace it by its parts."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping
 

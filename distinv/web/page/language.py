@@ -1,7 +1,5 @@
 """Localization of the page: translations, and formatting and parsing of numbers."""
 
-from __future__ import annotations
-
 import re
 import tomllib
 from collections.abc import Mapping

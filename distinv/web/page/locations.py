@@ -1,7 +1,5 @@
 """The list of locations, and the form that creates one."""
 
-from __future__ import annotations
-
 from starlette.responses import Response
 
 from distinv.errors import DistinvError

@@ -4,8 +4,6 @@ An item without stock can change its unit or scale, or be deleted. Its older ent
 integers, so the current item would show 1.5 kg as 0.015 kg or as 15.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from datetime import datetime
 from typing import NamedTuple

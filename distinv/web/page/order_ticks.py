@@ -1,7 +1,5 @@
 """Shows all of a file's questions "Had this order left when you counted?" as one list of ticks."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 

@@ -1,7 +1,5 @@
 """The first screen: the list of items, with filters for low stock and for a location."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from datetime import UTC, datetime

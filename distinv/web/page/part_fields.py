@@ -3,8 +3,6 @@
 The form treats all rows as one value, a JSON text, so that it merges them like any other field.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """The stock report: a form for the period, and its download."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from datetime import datetime

@@ -1,7 +1,5 @@
 """The units of a sale that have already come back, for the return form."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 

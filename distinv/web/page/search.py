@@ -5,8 +5,6 @@ looks for the stored spelling first. The typed spelling wins if it exists, becau
 only in case can name different orders or items.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
@@ -31,7 +29,7 @@ _SAMPLE_ROWS = 500
 """Number of rows at the start of a list whose references supply further spellings."""
 
 
-def filtered(visit: Visit, search: Search[T]) -> Fetch[T]:
+def filtered[T: (LedgerEntry, Reservation)](visit: Visit, search: Search[T]) -> Fetch[T]:
     """Apply the parameters `sku` and `reference` to a search. Raises FormError."""
     typed_sku = sku_filter(visit)
     typed_reference = visit.query.get("reference", "").strip()
@@ -77,7 +75,9 @@ def _no_such_item(visit: Visit, typed: str) -> str:
     return f"{problem} {advice}"
 
 
-async def _stored_reference(search: Search[T], sku: str | None, typed: str) -> str | None:
+async def _stored_reference[T: (LedgerEntry, Reservation)](
+    search: Search[T], sku: str | None, typed: str
+) -> str | None:
     if not typed:
         return None
     common = [typed, typed.upper(), typed.lower(), typed.capitalize(), typed.title()]
@@ -105,7 +105,9 @@ def _spellings_like(references: list[str], typed: str, common: list[str]) -> lis
     return [spelling for spelling in found if len(spelling) <= LIMITS.reference_chars]
 
 
-async def _first_in_use(search: Search[T], sku: str | None, references: list[str]) -> str | None:
+async def _first_in_use[T: (LedgerEntry, Reservation)](
+    search: Search[T], sku: str | None, references: list[str]
+) -> str | None:
     for reference in dict.fromkeys(references):
         page = await search(sku, reference, None, 1)
         if page.items or page.next is not None:

@@ -1,7 +1,5 @@
 """The list of shortfalls: goods that are removed or sold, but not in the books."""
 
-from __future__ import annotations
-
 from starlette.responses import Response
 
 from distinv.web.page.listing import ROWS, page_number

@@ -1,7 +1,5 @@
 """The sign-in form, and the cookie that keeps a visitor's credential. `site` checks it."""
 
-from __future__ import annotations
-
 from starlette.responses import RedirectResponse, Response
 
 from distinv.credentials import CREDENTIAL_PREFIX, read_credential

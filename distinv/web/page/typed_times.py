@@ -1,7 +1,5 @@
 """The times that a visitor types for a count or a movement."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta, tzinfo
 
 from distinv._util.times import UnknownZone, parse_time
@@ -20,7 +18,7 @@ def past_time(visit: Visit, text: str, problem: str, zone: tzinfo | None = None)
         time = parse_time(text, zone=zone)
     except UnknownZone as error:
         raise FormError(visit.explain(error)) from None
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise FormError(problem) from None
     latest = max(datetime.now(UTC), visit.now()) + _CLOCK_AHEAD
     if not datetime_of(0) < time < latest:

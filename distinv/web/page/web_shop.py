@@ -1,7 +1,5 @@
 """The view that turns a web shop's stock export into a file with distinv's figures."""
 
-from __future__ import annotations
-
 import secrets
 from base64 import b64encode
 from datetime import datetime, timedelta

@@ -1,7 +1,5 @@
 """`distinv archive` and `distinv ledger --file`."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Output and errors of `distinv backup`, `restore` and `recover`."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import time

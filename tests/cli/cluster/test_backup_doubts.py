@@ -1,7 +1,5 @@
 """`distinv backup` says when an intact file may not be the current shop."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

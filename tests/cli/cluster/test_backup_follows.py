@@ -1,7 +1,5 @@
 """`distinv backup --follows` gives its name only to a backup that continues the last one."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """`BeaconListener` receives the beacons of all servers without sending anything."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable, Sequence
 from types import ModuleType

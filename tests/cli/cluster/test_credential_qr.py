@@ -1,7 +1,5 @@
 """`distinv credential --qr`."""
 
-from __future__ import annotations
-
 import io
 import sys
 

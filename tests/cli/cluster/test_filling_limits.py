@@ -1,7 +1,5 @@
 """Limits that fill up are reported before they reject commands, and can be raised."""
 
-from __future__ import annotations
-
 import math
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Output and errors of `distinv limits`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

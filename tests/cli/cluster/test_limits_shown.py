@@ -1,7 +1,5 @@
 """`status` and `doctor` report a server whose limits differ from the others'."""
 
-from __future__ import annotations
-
 import pytest
 
 from distinv.cli.cluster import status

@@ -1,7 +1,5 @@
 """Output and errors of `distinv promote`, `remove`, `leave` and `hand-over`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """The hint about other clusters that is added when no server responds."""
 
-from __future__ import annotations
-
 import argparse
 import socket
 from typing import NoReturn

@@ -1,7 +1,5 @@
 """`distinv status` and `distinv doctor` on servers with different plugins."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

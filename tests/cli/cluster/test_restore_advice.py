@@ -1,7 +1,5 @@
 """`restore` and `recover` say what to do on the other machines."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

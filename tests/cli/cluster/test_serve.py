@@ -1,7 +1,5 @@
 """Output and shutdown of `distinv serve`, run as a separate process."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

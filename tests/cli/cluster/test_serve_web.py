@@ -1,7 +1,5 @@
 """`distinv serve --web`: the page's address, rights and lifetime."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """Aggregation and printing of status replies by `distinv status`."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 from attrs import evolve

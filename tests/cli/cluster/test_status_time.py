@@ -1,7 +1,5 @@
 """The warning of `distinv status` when the cluster time is far from the leader's clock."""
 
-from __future__ import annotations
-
 import pytest
 
 from distinv.cli.cluster import status

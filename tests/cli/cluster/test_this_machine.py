@@ -1,7 +1,5 @@
 """Local checks of `distinv doctor`, with a fake socket table and no network traffic."""
 
-from __future__ import annotations
-
 import socket
 import struct
 from ipaddress import IPv4Interface, ip_address

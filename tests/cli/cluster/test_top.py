@@ -1,7 +1,5 @@
 """`distinv top`, printed once and live on a terminal."""
 
-from __future__ import annotations
-
 import json
 import os
 import pty

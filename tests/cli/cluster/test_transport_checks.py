@@ -1,7 +1,5 @@
 """`distinv doctor` explains which of UDP and TCP reach the servers."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import anyio.to_thread

@@ -1,7 +1,5 @@
 """People see amounts in the item's unit, and programs get integers."""
 
-from __future__ import annotations
-
 import sys
 
 import pytest

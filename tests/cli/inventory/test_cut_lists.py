@@ -1,7 +1,5 @@
 """Every command that cuts a list says so, and how to get the rest."""
 
-from __future__ import annotations
-
 import argparse
 
 import pytest

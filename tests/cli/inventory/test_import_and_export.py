@@ -1,7 +1,5 @@
 """Tests for `distinv import`, `export` and `verify`."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Callable
 from pathlib import Path

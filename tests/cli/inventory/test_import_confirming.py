@@ -1,7 +1,5 @@
 """`distinv import` confirms a layout at a terminal, saves it, and never prompts elsewhere."""
 
-from __future__ import annotations
-
 import os
 import pty
 import subprocess

@@ -1,7 +1,5 @@
 """The dialog of `distinv import`, and its saved layouts when the files change."""
 
-from __future__ import annotations
-
 import io
 import shlex
 

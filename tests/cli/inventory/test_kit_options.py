@@ -1,7 +1,5 @@
 """`distinv items put` defines kits."""
 
-from __future__ import annotations
-
 import pytest
 from support.cli.command_line import CommandLine, stocked
 

@@ -1,7 +1,5 @@
 """`--happened`, and the shortfalls in the output of the commands."""
 
-from __future__ import annotations
-
 import pytest
 from support.cli.command_line import stocked
 

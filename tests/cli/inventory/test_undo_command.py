@@ -1,7 +1,5 @@
 """`distinv undo` on a server."""
 
-from __future__ import annotations
-
 import pytest
 from support.cli.command_line import stocked
 

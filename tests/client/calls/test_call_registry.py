@@ -1,7 +1,5 @@
 """Each pending call ends once, and keeps its deadline however many other calls come and go."""
 
-from __future__ import annotations
-
 from distinv.client.open_calls import COMPACT_AT, Completion, OpenCalls
 from distinv.client.stream import OutcomeCall
 from distinv.errors import TimedOut

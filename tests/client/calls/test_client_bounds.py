@@ -1,7 +1,5 @@
 """The client's limits on pending calls, and its handling of invalid messages."""
 
-from __future__ import annotations
-
 import pytest
 from support.client.client_script import swallow
 from support.client.client_world import CLIENT_ADDRESS, MILLISECOND, SECOND, FakeServer, World

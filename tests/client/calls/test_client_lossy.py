@@ -1,7 +1,5 @@
 """Randomized tests of the client's guarantees under packet loss, crashes and leader changes."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

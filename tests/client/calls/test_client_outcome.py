@@ -1,7 +1,5 @@
 """The error for an unanswered command: either not applied, or outcome unknown."""
 
-from __future__ import annotations
-
 import pytest
 from attrs import evolve
 from support.client.client_script import numbers, own_outcome, swallow

@@ -1,7 +1,5 @@
 """Routing and retrying of reads."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 import pytest

@@ -1,7 +1,5 @@
 """The session lifecycle: opening, expiry, and closing through the log."""
 
-from __future__ import annotations
-
 from support.client.client_script import own_outcome, requests, swallow, swallow_reads
 from support.client.client_world import MILLISECOND, SECOND, FakeServer, World
 

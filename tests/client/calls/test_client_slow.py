@@ -1,7 +1,5 @@
 """Clients that wait for an overloaded server do not add to its load."""
 
-from __future__ import annotations
-
 from support.client.client_world import SECOND, World
 
 from distinv.client.retries import DOUBLINGS_MAX, SilenceDetector

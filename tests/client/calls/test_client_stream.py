@@ -1,7 +1,5 @@
 """The numbered command stream: its window, and go-back-N retransmission."""
 
-from __future__ import annotations
-
 import pytest
 from support.client.client_script import numbers, requests, swallow
 from support.client.client_world import MILLISECOND, FakeServer, World

@@ -1,7 +1,5 @@
 """How a client's traffic ties its calls to the history check, the timers and the link."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

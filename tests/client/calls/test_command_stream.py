@@ -1,7 +1,5 @@
 """The command stream on its own: exact limits, timers, and what each reply means for a command."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

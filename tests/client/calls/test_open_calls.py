@@ -1,7 +1,5 @@
 """Pending calls expire exactly at their deadlines, in whatever order these were given."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

@@ -1,7 +1,5 @@
 """A caller that retries immediately after `Overloaded` must not block the event loop."""
 
-from __future__ import annotations
-
 import anyio
 import pytest
 from attrs import evolve

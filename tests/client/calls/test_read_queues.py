@@ -1,7 +1,5 @@
 """A client's queues of reads and admin requests: their order, limits, timers and errors."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

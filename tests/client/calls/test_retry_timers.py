@@ -1,7 +1,5 @@
 """The exact times at which a client retries, pings, probes and gives up on a server."""
 
-from __future__ import annotations
-
 from random import Random
 
 from support.client.client_parts import LongestDelays

@@ -1,7 +1,5 @@
 """A client session's calls: their limit, cancellation, and handover to a successor."""
 
-from __future__ import annotations
-
 import pytest
 from support.client.client_parts import NEVER, new_context
 from support.client.client_script import swallow_reads

@@ -1,7 +1,5 @@
 """A client repeats no request that is still in transit, and an idle watch costs few datagrams."""
 
-from __future__ import annotations
-
 import pytest
 from support.client.client_world import CLIENT_ADDRESS, MILLISECOND, SECOND, FakeServer, World
 

@@ -1,7 +1,5 @@
 """Commands that a credential forbids, interleaved with permitted commands."""
 
-from __future__ import annotations
-
 import anyio
 import pytest
 

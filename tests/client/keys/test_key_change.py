@@ -1,7 +1,5 @@
 """Key rotation rejects steps that would lock out a server or a client."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """The requests of a key rotation, against servers that may be slow, hidden, stopped or refusing."""
 
-from __future__ import annotations
-
 import pytest
 
 from distinv.api.blocking import run_now

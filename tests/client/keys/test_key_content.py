@@ -1,7 +1,5 @@
 """Keys and credentials that are given as the content of their files."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from base64 import b64encode

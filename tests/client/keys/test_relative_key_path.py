@@ -1,7 +1,5 @@
 """A relative key path keeps its meaning when the program changes its directory."""
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """After an unknown outcome, only a receipt or a rejection settles an idempotency key."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Iterable
 from contextlib import asynccontextmanager
 from typing import Any

@@ -1,7 +1,5 @@
 """Reads of the blocking `LiveStock` wait for the first load in each process, and only for that."""
 
-from __future__ import annotations
-
 import socket
 import sys
 from concurrent.futures import ThreadPoolExecutor

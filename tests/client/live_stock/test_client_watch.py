@@ -1,7 +1,5 @@
 """A watch on a cluster neither misses nor repeats changes, despite crashes and leader changes."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import anyio

@@ -1,7 +1,5 @@
 """`LiveStock` matches the servers, whatever changes during and after loading."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from random import Random

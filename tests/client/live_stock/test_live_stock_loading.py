@@ -1,7 +1,5 @@
 """Where a `LiveStock` gets its pages, and how long its callers wait for them."""
 
-from __future__ import annotations
-
 from collections import Counter
 from contextlib import asynccontextmanager
 

@@ -1,7 +1,5 @@
 """`LiveStock.open` and `aclose`."""
 
-from __future__ import annotations
-
 import anyio
 import pytest
 

@@ -1,7 +1,5 @@
 """`LiveStock.catch_up`, and the timeouts of waits, in virtual time."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 import anyio

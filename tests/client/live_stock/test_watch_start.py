@@ -1,7 +1,5 @@
 """A watch starts no later than the next command or query of its client."""
 
-from __future__ import annotations
-
 from contextlib import AsyncExitStack
 from functools import partial
 

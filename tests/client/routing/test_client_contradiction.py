@@ -1,7 +1,5 @@
 """The client backs off while servers disagree about the leader, but uses a new leader at once."""
 
-from __future__ import annotations
-
 import pytest
 from support.client.client_script import leaderless, requests
 from support.client.client_world import MILLISECOND, SECOND, FakeServer, World

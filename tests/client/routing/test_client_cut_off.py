@@ -1,7 +1,5 @@
 """A client that can reach the followers but not the leader, for example because of a firewall."""
 
-from __future__ import annotations
-
 import pytest
 from support.client.client_script import requests, serving, swallow_reads
 from support.client.client_world import MILLISECOND, SECOND, FakeServer, World

@@ -1,7 +1,5 @@
 """The client uses the whole discovery interface, and tolerates a plugin's errors."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 import anyio

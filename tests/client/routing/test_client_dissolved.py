@@ -1,7 +1,5 @@
 """A client whose cluster dissolves, and whose servers join another with the same name."""
 
-from __future__ import annotations
-
 import pytest
 from support.client.client_world import CLUSTER, CLUSTER_ID, World
 

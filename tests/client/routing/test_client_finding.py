@@ -1,7 +1,5 @@
 """Server discovery, the server list, and status polls."""
 
-from __future__ import annotations
-
 import pytest
 from support.client.client_world import CLIENT_ADDRESS, MILLISECOND, SECOND, World
 

@@ -1,7 +1,5 @@
 """Leader hints cannot make a client send more traffic than it receives."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """The client sends commands only to a server process that has proved its history."""
 
-from __future__ import annotations
-
 from support.client.client_world import FakeServer, World
 
 from distinv.entry import NodeId

@@ -1,7 +1,5 @@
 """Waiting for a leader, and leaving a server that is not the leader."""
 
-from __future__ import annotations
-
 from support.client.client_script import leaderless, requests, serving, swallow
 from support.client.client_world import MILLISECOND, SECOND, FakeServer, World
 

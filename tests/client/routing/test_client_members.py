@@ -1,7 +1,5 @@
 """A client in a cluster whose servers join, leave and reuse addresses."""
 
-from __future__ import annotations
-
 from support.client.client_script import serving
 from support.client.client_world import MILLISECOND, SECOND, FakeServer, World
 

@@ -1,7 +1,5 @@
 """A reachable server that has lost its peers is used only if there is no alternative."""
 
-from __future__ import annotations
-
 from support.client.client_script import leaderless
 from support.client.client_world import MILLISECOND, SECOND, FakeServer, World
 

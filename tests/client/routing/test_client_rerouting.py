@@ -1,7 +1,5 @@
 """Failover and resending when servers crash, fall silent or restart."""
 
-from __future__ import annotations
-
 from support.client.client_script import numbers, serving, swallow
 from support.client.client_world import MILLISECOND, SECOND, FakeServer, World
 

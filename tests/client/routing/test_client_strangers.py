@@ -1,7 +1,5 @@
 """Reachable servers that have a different key, or belong to another cluster of the same name."""
 
-from __future__ import annotations
-
 import pytest
 from support.client.client_world import CLIENT_ADDRESS, SECOND, World
 

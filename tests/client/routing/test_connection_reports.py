@@ -1,7 +1,5 @@
 """The errors and log messages that explain why a client has no working server."""
 
-from __future__ import annotations
-
 from logging import INFO, WARNING
 
 import pytest

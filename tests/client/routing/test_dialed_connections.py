@@ -1,7 +1,5 @@
 """How `Connections` gives each dialed connection a transport of its own."""
 
-from __future__ import annotations
-
 from contextlib import asynccontextmanager
 
 import anyio

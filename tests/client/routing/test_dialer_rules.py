@@ -1,7 +1,5 @@
 """When a client opens and closes TCP connections, and at which address it uses a server."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

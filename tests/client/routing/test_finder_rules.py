@@ -1,7 +1,5 @@
 """Which servers a client admits, and when and where it searches and pings."""
 
-from __future__ import annotations
-
 import pytest
 from support.client.routing_kit import (
     CLUSTER,

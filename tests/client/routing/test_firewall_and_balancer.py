@@ -1,7 +1,5 @@
 """Clients behind nftables and nginx, with each server in a network namespace of its own."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

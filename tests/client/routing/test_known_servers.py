@@ -1,7 +1,5 @@
 """`InventoryClient.servers`, the client's live list of servers."""
 
-from __future__ import annotations
-
 import pytest
 from support.client.client_shop import GatedNetwork
 from support.polling import eventually

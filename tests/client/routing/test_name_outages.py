@@ -1,7 +1,5 @@
 """A host name that does not resolve is an outage."""
 
-from __future__ import annotations
-
 import socket
 
 import anyio

@@ -1,7 +1,5 @@
 """How a client measures and chooses the servers of a shared log."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

@@ -1,7 +1,5 @@
 """The rules of a client's table of servers."""
 
-from __future__ import annotations
-
 import pytest
 from support.client.routing_kit import ELSEWHERE, T, at, info
 

@@ -1,7 +1,5 @@
 """The environment variable DISTINV_SERVERS, and everything that overrides it."""
 
-from __future__ import annotations
-
 import pytest
 from anyio.from_thread import start_blocking_portal
 

@@ -1,7 +1,5 @@
 """A blocking call has the same result, and leaves its key in the same state, on every path."""
 
-from __future__ import annotations
-
 from concurrent.futures import Future
 from inspect import iscoroutine
 from types import SimpleNamespace

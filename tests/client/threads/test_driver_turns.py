@@ -1,7 +1,5 @@
 """When the client's driver runs a turn, and what it does in one, with a scripted session."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import anyio

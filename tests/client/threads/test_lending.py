@@ -1,7 +1,5 @@
 """Blocking calls on the caller's thread: interruptions, other threads, and dropped clients."""
 
-from __future__ import annotations
-
 import os
 import sys
 import threading

@@ -1,7 +1,5 @@
 """Invariants 1, 5 and 6 of `client/lending.py`, on UDP. `test_lending.py` has the wider tests."""
 
-from __future__ import annotations
-
 import threading
 
 import pytest

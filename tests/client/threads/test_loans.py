@@ -3,8 +3,6 @@
 The loop's sleeps and the caller's waits are scripted, so every interleaving is exact.
 """
 
-from __future__ import annotations
-
 import selectors
 from queue import SimpleQueue
 from threading import Thread

@@ -1,7 +1,5 @@
 """How the thread of a blocking client starts, runs jobs, lends its session and ends."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """How a blocking client starts and stops its thread, and what an interrupted call leaves."""
 
-from __future__ import annotations
-
 import sys
 from types import SimpleNamespace
 

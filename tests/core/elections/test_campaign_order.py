@@ -3,8 +3,6 @@
 Without turns, the only server that can win might wait arbitrarily long (90 seconds was observed).
 """
 
-from __future__ import annotations
-
 import pytest
 from support.core.core_harness import CoreCluster, log_of
 from support.sweeps import sweep

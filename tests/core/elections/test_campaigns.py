@@ -1,7 +1,5 @@
 """The phases of a campaign (pre-vote, prepare, synchronize), and competing campaigns."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

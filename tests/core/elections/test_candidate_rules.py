@@ -1,7 +1,5 @@
 """The promises that a candidate needs, the entries that it adopts, and the claims that it makes."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import pytest

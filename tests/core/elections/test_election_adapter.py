@@ -1,7 +1,5 @@
 """The election adapter limits the harm that a faulty election plugin can do."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The failure detector distinguishes a failed leader from a slow local process."""
 
-from __future__ import annotations
-
 from support.core.core_harness import MS, CoreCluster
 
 from distinv.config import Timing

@@ -1,7 +1,5 @@
 """The core knows who nominated a leader, and names an election that is too slow to do it."""
 
-from __future__ import annotations
-
 import pytest
 from support.core.core_harness import CoreCluster
 

@@ -1,7 +1,5 @@
 """A voter that is far behind with applying the log does not keep the leadership."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 from support.core.core_harness import MS, CoreCluster
 

@@ -1,7 +1,5 @@
 """Leadership transfer: on request, to a higher id, or to a server with a better clock."""
 
-from __future__ import annotations
-
 import pytest
 from support.core.core_harness import MS, CoreCluster
 

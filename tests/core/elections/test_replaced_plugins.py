@@ -1,7 +1,5 @@
 """The core's part of a switch: a new election, and the end of a multicast."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import pytest

@@ -1,7 +1,5 @@
 """The messages of a long turn claim nothing that the node could not claim between turns."""
 
-from __future__ import annotations
-
 import pytest
 from support.core.core_harness import MS, CoreCluster
 

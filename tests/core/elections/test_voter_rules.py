@@ -1,7 +1,5 @@
 """A voter's answers to candidates and to outdated leaders."""
 
-from __future__ import annotations
-
 import pytest
 from support.core.core_harness import MS, CoreCluster, Server, log_of
 

@@ -1,7 +1,5 @@
 """The autopilot chooses an odd number of voters, at most five, and avoids needless removals."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import pytest

@@ -1,7 +1,5 @@
 """Cluster bootstrap with whole nodes and disks: an acceptance counts only once it is durable."""
 
-from __future__ import annotations
-
 from itertools import permutations
 
 import pytest

@@ -7,8 +7,6 @@ consent of all its founders, that no two clusters share an acceptor, that no ser
 proposal that it has rejected, and that no server changes clusters.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections import Counter
 from random import Random

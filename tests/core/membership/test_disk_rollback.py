@@ -4,8 +4,6 @@ If the server continued as the same voter, a majority that includes it might not
 An acknowledged sale could be lost, or two leaders could both commit.
 """
 
-from __future__ import annotations
-
 from copy import deepcopy
 from typing import Any
 

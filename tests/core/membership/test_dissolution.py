@@ -1,7 +1,5 @@
 """A cluster without client commands dissolves when it meets another cluster with the same name."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

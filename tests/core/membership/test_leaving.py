@@ -1,7 +1,5 @@
 """Servers that leave or are removed, one or several at a time, while clients write and read."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The moment at which an empty server passes over a cluster that has no leader."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

@@ -3,8 +3,6 @@
 The pitfalls of reconfiguration are listed in tests/test_traps.py.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import pytest

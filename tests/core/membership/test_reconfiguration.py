@@ -1,7 +1,5 @@
 """Reconfiguration of a running cluster, one committed entry at a time."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

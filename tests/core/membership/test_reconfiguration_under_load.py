@@ -1,7 +1,5 @@
 """Reconfiguration and the leader's periodic checks under continuous writes and reads."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

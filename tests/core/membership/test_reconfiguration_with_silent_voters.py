@@ -1,7 +1,5 @@
 """Changes of the voter set while some voters do not respond."""
 
-from __future__ import annotations
-
 from support.core.core_harness import CoreCluster, Server
 
 from distinv.wire.messages import Append

@@ -1,7 +1,5 @@
 """A container without a volume returns uninitialized, with its old name and a new id."""
 
-from __future__ import annotations
-
 import pytest
 from attrs import evolve
 from support.core.core_builders import voter_set

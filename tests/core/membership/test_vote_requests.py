@@ -1,7 +1,5 @@
 """When a leader grants, rejects or forgets a change of the voters, and which servers it chooses."""
 
-from __future__ import annotations
-
 import pytest
 from attrs import evolve
 from support.core.core_harness import MS, CoreCluster, Server

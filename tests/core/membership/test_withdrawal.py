@@ -1,7 +1,5 @@
 """A server with a bad store replicates and votes, but does not serve, lead or gain a vote."""
 
-from __future__ import annotations
-
 from support.core.core_harness import CoreCluster
 
 from distinv.core.events import StoreDurable, Withdraw

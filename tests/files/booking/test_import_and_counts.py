@@ -1,7 +1,5 @@
 """Imports together with physical counts, backorders and barcodes."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """A store commits the orders of an import in groups, and reveals none before it is durable."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable, Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """An import books stock at `main` only if nothing in the file suggests another location."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Files name kits, and the ledger their parts."""
 
-from __future__ import annotations
-
 import json
 import random
 from collections import Counter

@@ -1,7 +1,5 @@
 """A note or a reference that a person has written never changes what an import books."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import UTC, datetime
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests of lines that an import merges into one row: lots, scans and repeated items."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from decimal import Decimal
 from itertools import permutations

@@ -1,7 +1,5 @@
 """`negative_stock` imports the stock lists of systems that allow backorders."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 
 import pytest

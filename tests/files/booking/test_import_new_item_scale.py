@@ -1,7 +1,5 @@
 """A stock list can create items with decimals."""
 
-from __future__ import annotations
-
 import json
 from decimal import Decimal
 

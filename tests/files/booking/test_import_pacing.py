@@ -1,7 +1,5 @@
 """An import sends one batch at a time, unless the link is slow."""
 
-from __future__ import annotations
-
 import pytest
 
 from distinv import InventoryStore, Unavailable

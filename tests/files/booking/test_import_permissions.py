@@ -1,7 +1,5 @@
 """An import with a credential detects permission errors before it applies anything."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -8,8 +8,6 @@ Set DISTINV_IMPORT_WEEKS to run that many fresh weeks, and DISTINV_IMPORT_SEED t
 With `-s`, the output ends with a summary.
 """
 
-from __future__ import annotations
-
 import csv
 import os
 from collections import Counter

@@ -1,7 +1,5 @@
 """A file without an id that was imported over 12 hours ago may be a retry or a new delivery."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Rerunning an import never applies a line twice, even after upgrades or inventory changes."""
 
-from __future__ import annotations
-
 import csv
 from pathlib import Path
 from typing import Any

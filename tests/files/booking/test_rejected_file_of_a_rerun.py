@@ -1,7 +1,5 @@
 """The file of rejected lines never lists a line that an earlier run has booked."""
 
-from __future__ import annotations
-
 import pytest
 from support.files.reports import report_of
 

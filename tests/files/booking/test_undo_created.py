@@ -1,7 +1,5 @@
 """`undo_import` deletes the items and locations that the import created, unless they are in use."""
 
-from __future__ import annotations
-
 import pytest
 from support.checked_store import DAY_US, Clock, intercept
 from support.inventory.archiving import archive_up_to

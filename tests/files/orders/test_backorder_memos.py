@@ -1,7 +1,5 @@
 """The backorders of imported orders are told from other reservations by their memos."""
 
-from __future__ import annotations
-
 from distinv import calls
 from distinv.api.backend import backend_of
 from distinv.api.blocking import run_now

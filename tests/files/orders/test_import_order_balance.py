@@ -1,7 +1,5 @@
 """An import books the difference to an order's balance, and nothing if that is unknown."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path

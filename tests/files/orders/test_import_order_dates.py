@@ -1,7 +1,5 @@
 """The line that dates an order, and orders that were booked under another answer about dates."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import timedelta
 from pathlib import Path

@@ -1,7 +1,5 @@
 """An import reads no more of the ledger than it needs for its orders."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -7,8 +7,6 @@ Set DISTINV_ORDER_WEEKS to run that many fresh weeks of each export, and DISTINV
 repeat them. With `-s`, each export prints a summary.
 """
 
-from __future__ import annotations
-
 import os
 from collections import Counter
 from collections.abc import Callable

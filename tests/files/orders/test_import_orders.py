@@ -1,7 +1,5 @@
 """Imports of orders: statuses, overlapping exports, cancellations and returns."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from datetime import UTC, datetime

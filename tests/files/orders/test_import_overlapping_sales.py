@@ -1,7 +1,5 @@
 """Files of sales without order numbers that repeat the lines of other files."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import timedelta
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A till gets a name only when its files are first mistaken for those of another."""
 
-from __future__ import annotations
-
 import pytest
 from support.dated_shop import DatedShop
 from support.files.reports import report_of

@@ -1,7 +1,5 @@
 """Shipped orders that have lost a line, or that are cancelled afterwards."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any

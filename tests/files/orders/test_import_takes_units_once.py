@@ -1,7 +1,5 @@
 """An import takes back each unit of a sale at most once."""
 
-from __future__ import annotations
-
 import pytest
 from support.files.order_imports import PLAIN, STATUS, OrderImportStore
 

@@ -1,7 +1,5 @@
 """The files of tills: reports of sales by item, and lines that name the only store."""
 
-from __future__ import annotations
-
 import pytest
 from support.files.reports import report_of
 

@@ -1,7 +1,5 @@
 """The lines of SKUs that are not items can be left out of their orders."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import timedelta
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Sales without order numbers are booked line by line, and recognized by their file."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import timedelta
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Binary data is named as such, and text with control characters is still read."""
 
-from __future__ import annotations
-
 import gzip
 import lzma
 from random import Random

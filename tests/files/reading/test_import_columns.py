@@ -1,7 +1,5 @@
 """The columns of an import: which are read, which are ignored, and which are asked about."""
 
-from __future__ import annotations
-
 import csv
 import json
 from collections.abc import Iterator

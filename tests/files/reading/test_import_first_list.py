@@ -1,7 +1,5 @@
 """A shop's first stock list: its names, its column of stock, and its other numbers."""
 
-from __future__ import annotations
-
 import pytest
 from support.files.text_imports import TextImporter
 

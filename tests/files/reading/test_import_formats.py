@@ -1,7 +1,5 @@
 """The conventions of scanners, shop systems and code pages."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from datetime import datetime

@@ -1,7 +1,5 @@
 """Ignored columns that tell variants apart, or that hold barcodes."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

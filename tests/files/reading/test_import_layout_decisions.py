@@ -1,7 +1,5 @@
 """A layout obeys decisions, checks guesses, and is careful with entries of unknown origin."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path

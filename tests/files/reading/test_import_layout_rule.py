@@ -3,8 +3,6 @@
 Nobody decides anything about the first file, so its layout holds only guesses.
 """
 
-from __future__ import annotations
-
 from copy import deepcopy
 from pathlib import Path
 from random import Random

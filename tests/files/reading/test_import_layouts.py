@@ -1,7 +1,5 @@
 """Tests of layouts: their files, imports that use one, and the guesses of imports without one."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Iterator

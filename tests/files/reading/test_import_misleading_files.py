@@ -1,7 +1,5 @@
 """Files whose obvious reading gives the wrong stock, and similar files that must not stop."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """A row without a SKU is known by its name."""
 
-from __future__ import annotations
-
 import pytest
 from support.files.reports import report_of
 

@@ -1,7 +1,5 @@
 """Quantities whose reading depends on the rest of the file or on the item."""
 
-from __future__ import annotations
-
 import pytest
 from support.files.text_imports import TextImporter
 

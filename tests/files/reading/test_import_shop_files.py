@@ -1,7 +1,5 @@
 """Importing real-world shop files: lines that are accepted, rejected as ambiguous, or ignored."""
 
-from __future__ import annotations
-
 import csv
 from hashlib import sha256
 from pathlib import Path

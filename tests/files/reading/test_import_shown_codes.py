@@ -1,7 +1,5 @@
 """A code is read as the spreadsheet shows it, and a typing error is not taken for a unit."""
 
-from __future__ import annotations
-
 from io import BytesIO
 from struct import pack
 

@@ -1,7 +1,5 @@
 """Exports of tills and marketplaces are read without questions about their columns."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A file without rows succeeds, because a day may have no orders."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

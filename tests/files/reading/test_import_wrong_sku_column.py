@@ -1,7 +1,5 @@
 """An import whose SKUs are all unknown points to the column that holds the real ones."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The abbreviation of a time zone in a file."""
 
-from __future__ import annotations
-
 import time
 from datetime import datetime
 

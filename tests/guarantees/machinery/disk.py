@@ -4,8 +4,6 @@ A file keeps the content that it had at its last sync, and a directory keeps the
 at its last sync. This is the least that a real disk may keep.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import sqlite3
@@ -13,14 +11,14 @@ import stat
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 
 import pytest
 
 from distinv.runtime.storage_thread import Committer
 from distinv.storage.api import Record
 
-Image: TypeAlias = "dict[str, bytes | Image]"
+type Image = "dict[str, bytes | Image]"
 """The files and folders in a directory, by name."""
 
 _SYNCHRONOUS_FULL = 2

@@ -3,8 +3,6 @@
 The servers' transports apply all faults, so that a client can keep its ordinary transport.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A store or a cluster with real files, and the faults that can happen to it."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import AsyncIterator, Awaitable, Callable, Generator, Iterator
 from contextlib import AsyncExitStack, asynccontextmanager, closing, contextmanager

@@ -3,8 +3,6 @@
 That client is its own till, and needs nothing from this module.
 """
 
-from __future__ import annotations
-
 import json
 import socket
 import threading
@@ -13,7 +11,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from concurrent.futures import Future
 from functools import partial
 from types import SimpleNamespace
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import urlencode
 from uuid import uuid4
 
@@ -33,8 +31,6 @@ from distinv import (
 from distinv.api import paging
 from distinv.client.loop_thread import LoopThread
 from distinv.web import make_app
-
-T = TypeVar("T")
 
 _STEP_S = 0.001
 _STEP_MAX_S = 0.008
@@ -61,7 +57,7 @@ class BlockingTill:
         for entry in await self.run(lambda: list(self.inventory.iter_ledger())):
             yield entry
 
-    async def run(self, call: Callable[[], T]) -> T:
+    async def run[T](self, call: Callable[[], T]) -> T:
         caller = _Caller(call)
         caller.start()
         with anyio.CancelScope(shield=True):  # The call cannot end unless time passes.

@@ -1,7 +1,5 @@
 """The ways in to an inventory, and the marks that choose among them."""
 
-from __future__ import annotations
-
 import pytest
 from support.sweeps import sweep
 

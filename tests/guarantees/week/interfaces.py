@@ -1,7 +1,5 @@
 """How each interface books an event. A class has one method for each movement that it offers."""
 
-from __future__ import annotations
-
 import re
 from urllib.parse import urlencode
 

@@ -1,7 +1,5 @@
 """The week's web orders, in a shop that takes their jugs off the shelf when it imports them."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from random import Random
 

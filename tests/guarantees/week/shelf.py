@@ -1,7 +1,5 @@
 """A random week in a shop with two branches, and a model of its books that does not use distinv."""
 
-from __future__ import annotations
-
 from collections import Counter
 from datetime import datetime, timedelta
 from random import Random

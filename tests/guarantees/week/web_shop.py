@@ -1,7 +1,5 @@
 """A random week of a Shopify shop with a count of four hours. The model does not use distinv."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from datetime import datetime, timedelta

@@ -7,8 +7,6 @@ returns and counts that are wrong, and reverse them. The paperwork is entered in
 Any rejected call fails the test. For a campaign, run this file with a first seed and a number.
 """
 
-from __future__ import annotations
-
 import sys
 from collections import Counter
 from collections.abc import Callable

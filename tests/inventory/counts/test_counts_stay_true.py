@@ -1,7 +1,5 @@
 """The books end at the shelf's figure despite overlapping stocktakes and late entries."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import datetime, timedelta
 

@@ -1,7 +1,5 @@
 """The reversal of a movement that a count contains must say whether goods moved."""
 
-from __future__ import annotations
-
 import pytest
 from support.dated_shop import DatedShop
 from support.inventory.history_kit import History, count, overwrite, receive, reverse, sell

@@ -1,7 +1,5 @@
 """Returns never bring back more than a sale has shipped."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """`reverse` undoes the stock movements of an earlier command, at most once."""
 
-from __future__ import annotations
-
 import pytest
 from support.inventory.inventory_kit import CheckedStore
 

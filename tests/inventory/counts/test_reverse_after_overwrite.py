@@ -1,7 +1,5 @@
 """An overwrite absorbs the corrections of the mistakes that were entered before it."""
 
-from __future__ import annotations
-
 import pytest
 from support.dated_shop import DatedShop
 from support.inventory.history_kit import History, count, overwrite, receive, reverse, sell

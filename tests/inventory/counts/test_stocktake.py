@@ -1,7 +1,5 @@
 """Stocktakes preserve the stock movements that happen between counting and applying."""
 
-from __future__ import annotations
-
 import pytest
 from support.inventory.inventory_kit import CheckedStore
 

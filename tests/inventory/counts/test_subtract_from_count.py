@@ -1,7 +1,5 @@
 """`remove_from_count` with a quantity, which takes back scans."""
 
-from __future__ import annotations
-
 import pytest
 
 from distinv import InventoryStore, calls

@@ -1,7 +1,5 @@
 """The stock that nobody has counted since a time."""
 
-from __future__ import annotations
-
 import pytest
 from support.counting_shop import CountingShop, at
 from support.inventory.archiving import archive_up_to

@@ -1,7 +1,5 @@
 """The `Archive` command, the gradual removal of rows, and the opening balances."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import timedelta
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """Exports are consistent snapshots of a live inventory, and equal inventories give equal bytes."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """An export replaces the old file as a whole, and never writes a mixed snapshot."""
 
-from __future__ import annotations
-
 import os
 import stat
 import sys

@@ -1,7 +1,5 @@
 """An item's former scale is found after any series of changes within one command."""
 
-from __future__ import annotations
-
 from itertools import product
 
 import pytest

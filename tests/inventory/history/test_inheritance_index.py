@@ -1,7 +1,5 @@
 """The stored index of inherited references stays complete through all that happens to a store."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing
 from random import Random

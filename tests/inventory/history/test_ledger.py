@@ -1,7 +1,5 @@
 """Ledger queries, filtered by SKU, location, reference, seq and time."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from random import Random
 from typing import Any

@@ -1,7 +1,5 @@
 """Tests of the storage of schema 5: ledger blocks, hash indexes, and keys without a limit."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Iterator
 from contextlib import closing

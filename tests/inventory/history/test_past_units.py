@@ -1,7 +1,5 @@
 """Exports of dates under protocol 2, which did not record former units."""
 
-from __future__ import annotations
-
 import csv
 
 import pytest

@@ -1,7 +1,5 @@
 """The letter case of the reasons that decide the stock, before protocol 6 and from then on."""
 
-from __future__ import annotations
-
 import pytest
 from support.inventory.history_kit import History, count, overwrite, receive, reverse, sell
 from support.inventory.inventory_kit import outcome

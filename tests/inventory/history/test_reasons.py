@@ -1,7 +1,5 @@
 """The causes that a reason gives to a movement, and to the reversals of that movement."""
 
-from __future__ import annotations
-
 from collections import Counter
 from pathlib import Path
 from random import Random

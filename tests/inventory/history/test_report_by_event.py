@@ -1,7 +1,5 @@
 """The stock report by event date: as if everything had been entered on time, without mistakes."""
 
-from __future__ import annotations
-
 import json
 import tracemalloc
 from collections import Counter

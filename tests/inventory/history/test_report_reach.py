@@ -1,7 +1,5 @@
 """A report by event date reads little history, but has the figures of a replay of all of it."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from datetime import timedelta
 from random import Random

@@ -1,7 +1,5 @@
 """Levels, exports and the ledger at an earlier seq or time."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import closing, suppress
 from datetime import datetime, timedelta

@@ -1,7 +1,5 @@
 """A watch reports every change once and in order, starting from any position."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any

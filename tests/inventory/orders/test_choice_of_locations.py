@@ -1,7 +1,5 @@
 """Orders that choose among locations, and safety stock."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

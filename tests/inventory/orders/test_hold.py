@@ -1,7 +1,5 @@
 """A failed `hold` block releases a reservation that is still held, and never a committed one."""
 
-from __future__ import annotations
-
 from contextlib import closing, suppress
 from itertools import count
 

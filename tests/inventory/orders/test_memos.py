@@ -1,7 +1,5 @@
 """A reservation's memo lasts as long as its row, and stays within the limits for reservations."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 from support.inventory.till_log import TillLog

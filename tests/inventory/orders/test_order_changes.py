@@ -1,7 +1,5 @@
 """Amending a reservation, and shipping or releasing a part of it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

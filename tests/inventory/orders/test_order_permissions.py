@@ -1,7 +1,5 @@
 """Rights and locations that a credential needs for returns, order changes and sourcing."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import UTC, datetime
 from typing import Any

@@ -1,7 +1,5 @@
 """Only a `Checkout` changes its orders, because no other program knows whether they are paid."""
 
-from __future__ import annotations
-
 import pytest
 from support.inventory.history_kit import History
 

@@ -1,7 +1,5 @@
 """Reservations make units unavailable to others, and expire automatically."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import ExitStack
 from typing import Any

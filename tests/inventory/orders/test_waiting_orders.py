@@ -1,7 +1,5 @@
 """Backorders wait outside the stock, and come before new sales."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Differential tests of a store against the reference model, with random commands and queries."""
 
-from __future__ import annotations
-
 import shutil
 import tempfile
 from collections.abc import Callable, Sequence

@@ -4,8 +4,6 @@ Every result carries its seq, so a concurrent run can be checked exactly. The mo
 same commands in seq order, at the times that the servers assigned.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from random import Random
 from typing import Any, NamedTuple

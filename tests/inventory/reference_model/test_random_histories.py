@@ -1,7 +1,5 @@
 """Restarts, rollbacks, archiving and `restore --until` in random histories of all operations."""
 
-from __future__ import annotations
-
 import shutil
 from contextlib import closing
 from pathlib import Path

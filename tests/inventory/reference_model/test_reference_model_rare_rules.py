@@ -1,7 +1,5 @@
 """Rules that random commands rarely reach, compared between the store and the reference model."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 from support.inventory.inventory_kit import Log, outcome

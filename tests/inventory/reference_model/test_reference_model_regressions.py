@@ -1,7 +1,5 @@
 """Minimal regression tests for bugs that testing against the reference model found."""
 
-from __future__ import annotations
-
 from itertools import islice
 
 import anyio

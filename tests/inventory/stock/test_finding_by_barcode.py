@@ -1,7 +1,5 @@
 """Items are found by their barcodes."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

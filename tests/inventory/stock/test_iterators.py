@@ -1,7 +1,5 @@
 """Every paged query has an iterator, which stays correct while its loop changes the list."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import islice
 from typing import get_origin, get_type_hints

@@ -1,7 +1,5 @@
 """Kits have no stock, and their lines move their parts."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

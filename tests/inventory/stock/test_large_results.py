@@ -1,7 +1,5 @@
 """A command that was applied returns its result, however large that is."""
 
-from __future__ import annotations
-
 import pytest
 
 from distinv import InventoryStore, Limits, calls

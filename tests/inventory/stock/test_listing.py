@@ -1,7 +1,5 @@
 """Reading levels, items and locations."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Where an iteration over the reservations of a partition ends."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 from distinv.api import query_builders

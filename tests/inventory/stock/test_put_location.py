@@ -1,7 +1,5 @@
 """`put_location` can create without updating an existing location."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

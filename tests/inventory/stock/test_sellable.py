@@ -1,7 +1,5 @@
 """`sellable` gives the figures of `available`, whether it looks levels up or scans them."""
 
-from __future__ import annotations
-
 from itertools import product
 
 import pytest

@@ -1,7 +1,5 @@
 """Shortfalls in lists, watches, copies of the stock, digests and messages."""
 
-from __future__ import annotations
-
 import json
 from hashlib import sha256
 

@@ -3,8 +3,6 @@
 `CheckedStore` checks all invariants after every command, and that a rejection changes nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import UTC, datetime
 from typing import Any

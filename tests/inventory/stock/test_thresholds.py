@@ -1,7 +1,5 @@
 """An item with a reorder point is signalled once when it runs low, runs out or is restocked."""
 
-from __future__ import annotations
-
 from itertools import takewhile
 
 import pytest

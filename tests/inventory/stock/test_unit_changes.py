@@ -1,7 +1,5 @@
 """Changing an item's unit or scale never changes the meaning of a stored quantity."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The inventory digest, which compares clusters, and the state digest, which compares servers."""
 
-from __future__ import annotations
-
 import json
 from hashlib import sha256
 

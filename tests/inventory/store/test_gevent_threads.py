@@ -1,7 +1,5 @@
 """Calls that start a child process must work in every thread of a program that uses gevent."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Database tools and changed limits leave a store intact, so no check may call it damaged."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing, suppress
 from pathlib import Path

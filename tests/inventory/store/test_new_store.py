@@ -1,7 +1,5 @@
 """A new `InventoryStore` copies a template, instead of migrating from the oldest schema."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing
 

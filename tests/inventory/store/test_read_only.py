@@ -1,7 +1,5 @@
 """An intact store can be read without write access, and is never reported as damaged."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import sqlite3

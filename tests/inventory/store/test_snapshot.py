@@ -1,7 +1,5 @@
 """Snapshots are made without blocking commands, verified on receipt and installed atomically."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import sqlite3

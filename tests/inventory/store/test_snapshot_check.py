@@ -1,7 +1,5 @@
 """A snapshot is checked by its checksums, and the receiver's own disk cannot make it damaged."""
 
-from __future__ import annotations
-
 import errno
 import os
 import sqlite3

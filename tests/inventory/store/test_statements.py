@@ -1,7 +1,5 @@
 """The store's SQL avoids features that some supported Python or SQLite versions lack."""
 
-from __future__ import annotations
-
 import ast
 import re
 from functools import cache

@@ -1,7 +1,5 @@
 """A backup of an open store is complete. A copy of its file was an empty store."""
 
-from __future__ import annotations
-
 import sqlite3
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The main file of an idle `InventoryStore` has every command, without its write-ahead log."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import sqlite3

@@ -1,7 +1,5 @@
 """An `InventoryStore` whose clock is temporarily wrong, or starts at zero."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 

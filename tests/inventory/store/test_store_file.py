@@ -1,7 +1,5 @@
 """File-backed stores: crashes, restarts, checkpoints and invalid files."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import sqlite3

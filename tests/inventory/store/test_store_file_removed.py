@@ -1,7 +1,5 @@
 """If an open store's file is removed or replaced, no data may be reported as durable."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """After Ctrl-C at any point, a store works or reopens, and each command is whole or absent."""
 
-from __future__ import annotations
-
 import gc
 import sys
 from collections.abc import Callable, Iterator

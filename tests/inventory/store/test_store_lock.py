@@ -1,7 +1,5 @@
 """A store's lock ends with the store, stays out of forked children, and names its holder."""
 
-from __future__ import annotations
-
 import gc
 import os
 import subprocess

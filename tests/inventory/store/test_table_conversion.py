@@ -1,7 +1,5 @@
 """A table of an older schema gets its checksums row by row, in the order of its keys."""
 
-from __future__ import annotations
-
 import pytest
 from support.inventory import sample_table
 from support.inventory.sample_table import new_table

@@ -1,7 +1,5 @@
 """`verify` finds damage in the tables of last counts, partial reversals and barcodes."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Iterator
 from contextlib import closing

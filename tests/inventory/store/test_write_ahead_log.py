@@ -1,7 +1,5 @@
 """Races between commits and concurrent checkpoints of the write-ahead log."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Callable
 from contextlib import closing

@@ -1,7 +1,5 @@
 """A data directory remembers its cluster and its ids, even without a journal."""
 
-from __future__ import annotations
-
 import shutil
 
 import anyio

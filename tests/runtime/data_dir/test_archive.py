@@ -1,7 +1,5 @@
 """Archiving a dissolved cluster's data moves all of it and nothing else, even after a crash."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Starting a server on a copy of a running server's data directory."""
 
-from __future__ import annotations
-
 import logging
 import shutil
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Servers with real files find damage in their journals, and recover without an operator."""
 
-from __future__ import annotations
-
 import shutil
 
 import anyio

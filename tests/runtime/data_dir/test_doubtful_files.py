@@ -1,7 +1,5 @@
 """A server changes nothing that it cannot vouch for, and trusts a store that passes its check."""
 
-from __future__ import annotations
-
 import anyio
 import pytest
 from support.file_cluster import running

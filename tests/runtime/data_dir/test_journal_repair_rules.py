@@ -1,7 +1,5 @@
 """A damaged journal is rewritten only from what its remains and a trusted store prove."""
 
-from __future__ import annotations
-
 import shutil
 from contextlib import closing
 

@@ -1,7 +1,5 @@
 """Replaced stores and the archives of lost journals are deleted only if nothing is lost by that."""
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil

@@ -1,7 +1,5 @@
 """A snapshot never overwrites commands that it lacks, and replaced stores never fill the disk."""
 
-from __future__ import annotations
-
 import shutil
 import sqlite3
 from contextlib import closing

@@ -1,7 +1,5 @@
 """The keyring file determines which cluster keys a server uses after a restart."""
 
-from __future__ import annotations
-
 import stat
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A data directory remembers the other servers' addresses, and that its server must not vote."""
 
-from __future__ import annotations
-
 import shutil
 
 import anyio

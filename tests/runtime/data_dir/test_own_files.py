@@ -1,7 +1,5 @@
 """A server moves and deletes only what it has created, also in the archives of release 0.5."""
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil

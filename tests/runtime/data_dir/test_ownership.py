@@ -1,7 +1,5 @@
 """Commands run as root leave a data directory usable for the server's own user."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """In `current/../data`, the system follows the link `current` before it applies `..`."""
 
-from __future__ import annotations
-
 import os
 import sqlite3
 from pathlib import Path

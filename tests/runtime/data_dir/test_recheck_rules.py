@@ -1,7 +1,5 @@
 """When a server checks a doubtful file again, and what it does with the result."""
 
-from __future__ import annotations
-
 from contextlib import closing, suppress
 from types import SimpleNamespace
 from unittest.mock import AsyncMock, Mock

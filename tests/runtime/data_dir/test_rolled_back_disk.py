@@ -1,7 +1,5 @@
 """A server whose files were rolled back starts over, and becomes a voter under a new id."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """An incoming snapshot is stored on disk chunk by chunk, so that its transfer can resume."""
 
-from __future__ import annotations
-
 from hashlib import blake2b
 from pathlib import Path
 

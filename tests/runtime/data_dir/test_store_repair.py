@@ -1,7 +1,5 @@
 """Servers with real files replace a damaged store, whenever they find the damage."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing, suppress
 from itertools import count

@@ -1,7 +1,5 @@
 """The boundaries of an archive file, its durability, and reading it in pages."""
 
-from __future__ import annotations
-
 import shutil
 
 import pytest

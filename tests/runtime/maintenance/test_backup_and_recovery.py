@@ -1,7 +1,5 @@
 """Backups, restores and recovery from a single server."""
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil
@@ -195,7 +193,7 @@ async def test_recovery_resumes_after_interruption_at_any_step(
         switch.left = steps
         try:
             recover(node)
-        except (Stop, StorageError):
+        except Stop, StorageError:
             switch.left = 0
             if not node.exists():
                 between += 1

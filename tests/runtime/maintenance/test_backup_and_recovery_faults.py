@@ -1,7 +1,5 @@
 """Backup, restore and recovery with a concurrent server, a full disk or damaged data."""
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil

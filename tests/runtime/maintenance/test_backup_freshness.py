@@ -1,7 +1,5 @@
 """`Freshness` compares the clock, a file's time and the log's time in the same unit."""
 
-from __future__ import annotations
-
 import os
 from types import SimpleNamespace
 

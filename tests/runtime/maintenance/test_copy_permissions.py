@@ -1,7 +1,5 @@
 """New files with a shop's data are private, and existing or replaced files keep their modes."""
 
-from __future__ import annotations
-
 import errno
 import os
 import stat

@@ -1,7 +1,5 @@
 """Which servers a download asks for a backup, how often, and how long it waits for them."""
 
-from __future__ import annotations
-
 from collections import Counter
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """Every reader checks the checksum of a backup or an archive."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Callable, Iterator
 from contextlib import closing

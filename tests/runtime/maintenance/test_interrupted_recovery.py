@@ -4,8 +4,6 @@ Each recovery runs once, while the directories of all three servers are copied a
 to the victim's files. The servers then restart from each copy, as if all had been killed.
 """
 
-from __future__ import annotations
-
 import fnmatch
 import os
 import shutil

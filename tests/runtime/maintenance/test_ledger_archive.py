@@ -1,7 +1,5 @@
 """Archive files: writing them, repeating an interrupted run, and reading them."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """`restore(until=...)` gives the state just before a command, and forgets everything after it."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 import sys

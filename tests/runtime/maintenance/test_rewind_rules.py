@@ -1,7 +1,5 @@
 """A rewound store has the rows that it had at that point, and remembers the numbers it gave out."""
 
-from __future__ import annotations
-
 import shutil
 from contextlib import closing
 

@@ -1,7 +1,5 @@
 """The rules by which a salvage proves, guesses, takes off sale or refuses, on short histories."""
 
-from __future__ import annotations
-
 import shutil
 import sqlite3
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Temporary copies of a store do not outlive their process, however it ends."""
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os

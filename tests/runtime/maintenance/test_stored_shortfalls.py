@@ -1,7 +1,5 @@
 """A shortfall survives every way of copying or repairing a store, or is reported as lost."""
 
-from __future__ import annotations
-
 from contextlib import closing
 
 import pytest

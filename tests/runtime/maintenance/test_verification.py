@@ -1,7 +1,5 @@
 """`verify` finds every difference between a store and its own ledger."""
 
-from __future__ import annotations
-
 import sqlite3
 import tracemalloc
 from contextlib import closing

@@ -1,7 +1,5 @@
 """The reports of `verify` on a journal, a foreign addition to a store, and a shared log."""
 
-from __future__ import annotations
-
 from itertools import count
 
 import pytest

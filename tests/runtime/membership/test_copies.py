@@ -1,7 +1,5 @@
 """A cluster remembers its servers with `never_vote`, and reports how far they are behind."""
 
-from __future__ import annotations
-
 import shutil
 
 import anyio

@@ -1,7 +1,5 @@
 """When two clusters with the same name meet, one that has no client commands dissolves."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager

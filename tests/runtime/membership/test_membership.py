@@ -1,7 +1,5 @@
 """Clusters that grow and shrink while serving, and servers that return after a long absence."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Iterator
 from contextlib import AsyncExitStack, contextmanager

@@ -1,7 +1,5 @@
 """Two shared logs whose clusters have one name."""
 
-from __future__ import annotations
-
 import anyio
 import pytest
 from support.file_cluster import FileCluster, running

@@ -1,7 +1,5 @@
 """A restore or a recovery is durable, skips numbers where it must, and refuses doubtful data."""
 
-from __future__ import annotations
-
 import errno
 import shutil
 from contextlib import closing

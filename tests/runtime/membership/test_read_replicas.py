@@ -1,7 +1,5 @@
 """Learners as read replicas, and their promotion when a voter is lost."""
 
-from __future__ import annotations
-
 from contextlib import AsyncExitStack
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A server that is older than its cluster stops with a clear error and loses no data."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import anyio

@@ -1,7 +1,5 @@
 """Shared-log servers that clients reach through published ports."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

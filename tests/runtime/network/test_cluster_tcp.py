@@ -1,7 +1,5 @@
 """Servers and clients over TCP on this machine's loopback."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterable
 from pathlib import Path

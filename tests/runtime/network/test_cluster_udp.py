@@ -1,7 +1,5 @@
 """Servers and clients over real sockets on this machine's loopback."""
 
-from __future__ import annotations
-
 import logging
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """A client that can reach every server except the leader still executes each command once."""
 
-from __future__ import annotations
-
 import anyio
 import pytest
 

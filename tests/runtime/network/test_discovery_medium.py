@@ -1,7 +1,5 @@
 """A discovery that cannot work with the chosen transport is reported at startup."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

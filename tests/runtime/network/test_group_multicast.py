@@ -1,7 +1,5 @@
 """Servers use the `group` multicast where it works, and log a warning where it does not."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Whole clusters on IPv6: on loopback, and on real links in network namespaces."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path

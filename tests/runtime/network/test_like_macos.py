@@ -4,8 +4,6 @@ The imitation leaves out power failures, APFS, Apple's SQLite, traffic between m
 firewall and system sleep.
 """
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os

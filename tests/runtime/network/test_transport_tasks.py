@@ -1,7 +1,5 @@
 """A transport with background tasks works and closes cleanly, in servers and in all clients."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import AsyncExitStack
 from pathlib import Path

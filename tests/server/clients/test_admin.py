@@ -1,7 +1,5 @@
 """Admin requests: dispatch to the core, pending requests and replies."""
 
-from __future__ import annotations
-
 import pytest
 from support.server.partial_context import partial_context
 

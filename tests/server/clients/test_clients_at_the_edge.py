@@ -1,7 +1,5 @@
 """A client behind a firewall, a load balancer or a tunnel, with real servers in virtual time."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from itertools import count
 from random import Random

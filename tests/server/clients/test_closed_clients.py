@@ -1,7 +1,5 @@
 """A server soon stops sending to a client that has closed or was killed."""
 
-from __future__ import annotations
-
 import pytest
 from support.server.virtual_cluster import MS, VirtualCluster
 

@@ -1,7 +1,5 @@
 """Restrictions that a complete server places on a client with a credential."""
 
-from __future__ import annotations
-
 import pytest
 from support.server.credential_requests import TILL, WHERE, asked_by_the_till
 from support.server.virtual_cluster import log_of, new_network, start

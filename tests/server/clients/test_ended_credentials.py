@@ -1,7 +1,5 @@
 """Every message that a server accepts from a client, sent with an expired or revoked credential."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """Servers report the credentials in use that have expired, or will expire within 14 days."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import anyio

@@ -1,7 +1,5 @@
 """Forwarding of commands from a follower to its leader, and the replies that clients receive."""
 
-from __future__ import annotations
-
 import pytest
 from attrs import evolve
 

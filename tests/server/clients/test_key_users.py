@@ -1,7 +1,5 @@
 """A server remembers the users of each cluster key, including those that are offline."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

@@ -5,8 +5,6 @@ arrival is not enough: the follower forwards the command as its own, a relay may
 the kit's definition yet, and the definition may be in the same batch.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 import anyio

@@ -1,7 +1,5 @@
 """A restored cluster beside another cluster of its name."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """A client that is resumed from a memory snapshot reuses its numbers for other commands."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Short reads between the real client session and real servers."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

@@ -1,7 +1,5 @@
 """Watchers are answered promptly when there are changes, in batches and at a limited rate."""
 
-from __future__ import annotations
-
 import pytest
 from attrs import evolve
 from support.server.virtual_cluster import MS, VirtualCluster, log_of, new_network, start

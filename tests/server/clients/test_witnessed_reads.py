@@ -1,7 +1,5 @@
 """Reads through a witness, between the real client session and real servers."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

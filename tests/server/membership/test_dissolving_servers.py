@@ -1,7 +1,5 @@
 """Servers that meet another cluster with the same name, or learn that theirs has dissolved."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

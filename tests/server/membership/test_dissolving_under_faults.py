@@ -4,8 +4,6 @@ A cluster with a committed command must never be archived, and no command may co
 cluster's final entry. Once the faults stop, one cluster remains, or two if clients used both.
 """
 
-from __future__ import annotations
-
 import pytest
 from support.server.virtual_cluster import log_of
 from support.sweeps import sweep

@@ -1,7 +1,5 @@
 """Two processes with the same id: which one stops, what is logged and which replies are ignored."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

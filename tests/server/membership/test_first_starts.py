@@ -1,7 +1,5 @@
 """The two invariants of `core/bootstrap.py`, with whole servers and clients that write at once."""
 
-from __future__ import annotations
-
 import pytest
 from attrs import evolve
 from support.server.first_starts import MS, SALE, TIMEOUT_US, FirstStart, NewServer, main

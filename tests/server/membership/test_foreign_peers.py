@@ -1,7 +1,5 @@
 """Foreign processes on the same network are logged, with a rate limit."""
 
-from __future__ import annotations
-
 import pytest
 from support.server.virtual_cluster import log_of, new_network, start
 

@@ -1,7 +1,5 @@
 """The startup identity check: it detects duplicates without disturbing other servers."""
 
-from __future__ import annotations
-
 from itertools import count
 from random import Random
 

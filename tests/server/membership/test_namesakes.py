@@ -1,7 +1,5 @@
 """Two clusters of one name: which one a newcomer uses, and how the servers report the other."""
 
-from __future__ import annotations
-
 import pytest
 from support.server.namesake_site import NEW, OLD, Site
 from support.sweeps import sweep

@@ -1,7 +1,5 @@
 """A follower that the leader once listed as unreachable is soon listed as running again."""
 
-from __future__ import annotations
-
 import pytest
 from support.server.namesake_site import Site
 

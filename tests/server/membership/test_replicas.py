@@ -1,7 +1,5 @@
 """Clients that use learners as read replicas, and clients whose servers are all replaced."""
 
-from __future__ import annotations
-
 import pytest
 from support.server.virtual_cluster import VirtualCluster, level_of, shown, status
 

@@ -1,7 +1,5 @@
 """The server list is the same on every server, and changes propagate immediately."""
 
-from __future__ import annotations
-
 import pytest
 from support.server.virtual_cluster import VirtualCluster, info_of, shown, status
 

@@ -1,7 +1,5 @@
 """Readiness without a spare voter: rules 2 and 3 of `server/peers/stop_safety.py`."""
 
-from __future__ import annotations
-
 from support.server.readiness_cluster import ReadinessCluster, votes
 from support.server.virtual_cluster import shown
 

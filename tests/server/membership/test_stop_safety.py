@@ -1,7 +1,5 @@
 """If three or more running servers all pass `/readyz`, stopping any one of them is safe."""
 
-from __future__ import annotations
-
 import pytest
 from attrs import evolve
 from support.server.readiness_cluster import ReadinessCluster, votes

@@ -3,8 +3,6 @@
 Otherwise its beacons attract newcomers to an empty cluster, and that cluster never dissolves.
 """
 
-from __future__ import annotations
-
 import pytest
 from support.server.virtual_cluster import VirtualCluster, log_of, new_network, start
 

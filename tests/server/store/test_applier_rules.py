@@ -1,7 +1,5 @@
 """Where a batch of entries ends, whom the applier tells of it, and how it changes machines."""
 
-from __future__ import annotations
-
 import pytest
 from attrs import evolve
 from support.server.store_kit import (

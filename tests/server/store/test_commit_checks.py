@@ -1,7 +1,5 @@
 """Commit checks detect a leader that sends heartbeats and serves reads but cannot commit."""
 
-from __future__ import annotations
-
 import pytest
 from support.server.virtual_cluster import MS, VirtualCluster, status
 

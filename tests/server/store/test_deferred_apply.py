@@ -1,7 +1,5 @@
 """An idle follower applies entries at most once per heartbeat (see `server/applier.py`)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

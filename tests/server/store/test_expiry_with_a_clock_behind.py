@@ -1,7 +1,5 @@
 """Ticks follow log time when the wall clock is behind."""
 
-from __future__ import annotations
-
 import pytest
 from support.server.virtual_cluster import MS, VirtualCluster
 

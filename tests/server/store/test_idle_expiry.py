@@ -1,7 +1,5 @@
 """Reservations expire on time even when no client is writing."""
 
-from __future__ import annotations
-
 import pytest
 from support.server.virtual_cluster import MS, VirtualCluster, status
 

@@ -1,7 +1,5 @@
 """Servers compare their states, and replace a damaged or outvoted store."""
 
-from __future__ import annotations
-
 import pytest
 from attrs import evolve
 from support.server.repair_kit import (

@@ -1,7 +1,5 @@
 """Invariants of `server/store/repair.py` and `retention.py`, each shown on its own."""
 
-from __future__ import annotations
-
 from contextlib import contextmanager
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The pauses between the steps of a scrub, and between consecutive repairs."""
 
-from __future__ import annotations
-
 import pytest
 from support.server.repair_kit import RepairCluster, scrub_now
 

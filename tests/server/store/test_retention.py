@@ -1,7 +1,5 @@
 """Servers hold their logs for a server that is catching up, within a bound."""
 
-from __future__ import annotations
-
 import pytest
 from attrs import evolve
 from support.server.repair_kit import RepairCluster, damage_history, repairs, scrub_now

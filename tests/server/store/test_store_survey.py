@@ -1,7 +1,5 @@
 """The conclusions that a repair draws from the reports of the other servers."""
 
-from __future__ import annotations
-
 import pytest
 
 from distinv.server.store.comparison import Comparison

@@ -1,7 +1,5 @@
 """Beacons, and the datagrams that carry them."""
 
-from __future__ import annotations
-
 from random import Random
 
 from distinv.config import lan

@@ -1,7 +1,5 @@
 """Test helper that runs `distinv` in this process and captures its output."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -1,7 +1,5 @@
 """Read a QR code from a command's output, as a camera would from a dark terminal."""
 
-from __future__ import annotations
-
 import re
 
 import zxingcpp

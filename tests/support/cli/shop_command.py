@@ -1,7 +1,5 @@
 """Run `distinv serve --web` as a user does, on loopback and with a private beacon port."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

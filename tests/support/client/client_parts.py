@@ -1,7 +1,5 @@
 """Helpers to drive one part of a client's state machine directly, without a network."""
 
-from __future__ import annotations
-
 from random import Random
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Scripted behaviors for fake servers, and helpers to inspect the requests they received."""
 
-from __future__ import annotations
-
 from distinv.entry import NodeId
 from distinv.wire.messages import Message, Ping, Query, Request
 from support.client.client_world import SECOND, FakeServer, Intercept, World

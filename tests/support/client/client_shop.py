@@ -1,7 +1,5 @@
 """A real server and real clients in one process, on a network that can be disconnected."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Iterable
 from contextlib import asynccontextmanager
 from typing import Any

@@ -1,7 +1,5 @@
 """A client and scripted servers on a simulated network, with real endpoints and virtual time."""
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Callable, Sequence
 from random import Random

@@ -1,7 +1,5 @@
 """Interrupt a blocking call to a real server at a chosen step, as a signal handler does."""
 
-from __future__ import annotations
-
 import gc
 import sys
 from collections.abc import Callable, Iterator

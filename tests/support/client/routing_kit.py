@@ -1,7 +1,5 @@
 """Stand-ins for driving the components of `distinv.client.routing` directly, without any I/O."""
 
-from __future__ import annotations
-
 from random import Random
 
 from distinv.client.context import Context

@@ -6,8 +6,6 @@ a server that joins gets that entry from a member. A crash keeps a random prefix
 writes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 from typing import Any

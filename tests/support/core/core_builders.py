@@ -1,7 +1,5 @@
 """Deterministic builders of logs, voter sets and commands for core tests."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from distinv.entry import (

@@ -9,8 +9,6 @@ Ordered messages arrive in order, and wait while their path is cut. Other messag
 is cut.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from random import Random

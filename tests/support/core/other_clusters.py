@@ -1,7 +1,5 @@
 """Let a server find another cluster with the same name."""
 
-from __future__ import annotations
-
 from distinv.core import events
 from distinv.core.dissolution import successor_cluster
 from support.core.core_harness import CLUSTER_ID, CoreCluster, Server

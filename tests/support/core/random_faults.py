@@ -2,8 +2,6 @@
 cluster recovers.
 """
 
-from __future__ import annotations
-
 from random import Random
 
 from distinv.config import Limits

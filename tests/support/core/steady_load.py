@@ -1,7 +1,5 @@
 """Continuous writes to a `CoreCluster`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

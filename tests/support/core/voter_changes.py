@@ -1,7 +1,5 @@
 """A running cluster with learners, and ways to change and inspect its voters."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from attrs import evolve

@@ -1,7 +1,5 @@
 """Compare exports of levels, which differ in the time at which they were written."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """An order's life, and how each kind of web shop or till exports it."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from datetime import datetime

@@ -1,7 +1,5 @@
 """A store that imports orders, and order files with the sales that they must book."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

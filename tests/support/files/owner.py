@@ -4,8 +4,6 @@ She sees only what a person sees: the questions, their offered answers, and the 
 kind of question, add a method to `Owner.answerers`. Any other kind fails the test.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from datetime import datetime
 from pathlib import Path

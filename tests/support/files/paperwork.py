@@ -3,8 +3,6 @@
 This knows nothing of the importer. Files come late, overlap, have typing errors, and come twice.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime, timedelta

@@ -1,7 +1,5 @@
 """Get an import's report, whether the import returns it or stops at rejected lines."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Import text into a store, through a file."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

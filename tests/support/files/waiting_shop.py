@@ -1,7 +1,5 @@
 """A store that imports a web shop's orders by the hour, and lines of such exports."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Archive history without writing an archive file, which no public call allows."""
 
-from __future__ import annotations
-
 from distinv import InventoryStore
 from distinv.api.calls import Call, together
 from distinv.inventory.apply.machine import StateMachine

@@ -1,7 +1,5 @@
 """A log of setup commands, followed by one rejected command for each rejection reason."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from attrs import evolve

@@ -1,7 +1,5 @@
 """A small shop on a log, for histories that need exact times, old protocols or small limits."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Test helpers that build log entries, apply them to a state machine and decode the results."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from distinv.api.backend import backend_of

@@ -1,7 +1,5 @@
 """Read the ledger of a `History`, and add up the causes of its entries."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from distinv import calls

@@ -1,7 +1,5 @@
 """A store with small ledger blocks, for queries about past stock."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Random workloads for the tests that compare distinv with the reference model."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from random import Random
 

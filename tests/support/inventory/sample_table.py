@@ -1,7 +1,5 @@
 """A small table with checksums, in an in-memory database."""
 
-from __future__ import annotations
-
 from contextlib import closing
 
 import pytest

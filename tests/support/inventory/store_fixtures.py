@@ -1,7 +1,5 @@
 """Store fixtures, which a `conftest.py` imports for its folder."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

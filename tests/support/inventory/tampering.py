@@ -1,7 +1,5 @@
 """Change a store file directly, as damage would."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing
 

@@ -1,11 +1,9 @@
 """A log with one session, for tests that need a certain protocol, certain limits or exact times."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing
 from pathlib import Path
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 import pytest
 
@@ -25,8 +23,6 @@ from distinv.wire.versions import NEWEST_PROTOCOL
 from support.inventory.archiving import archive_call
 from support.inventory.inventory_kit import Log
 from support.inventory.tampering import tamper
-
-T = TypeVar("T")
 
 
 class TillLog(Log):
@@ -50,7 +46,7 @@ class TillLog(Log):
         data = call if isinstance(call, bytes) else call.encode()
         return SessionCommand(self.session, self.number, 0, data)
 
-    def run(self, call: Call[T]) -> T:
+    def run[T](self, call: Call[T]) -> T:
         (applied,) = self.append(self.numbered(call))
         return call.value(applied.result)
 
@@ -71,7 +67,7 @@ class TillLog(Log):
         assert record is not None
         self.run(archive_call(self.machine, record.seq))
 
-    def read(self, query: PreparedQuery[T]) -> T:
+    def read[T](self, query: PreparedQuery[T]) -> T:
         return query.value(self.machine.query(query.encode()))
 
     def history(self) -> tuple[HistoryRow, ...]:

@@ -1,7 +1,5 @@
 """Count the work of a call in units that do not depend on the machine or its load."""
 
-from __future__ import annotations
-
 import sqlite3
 import sys
 from collections import Counter

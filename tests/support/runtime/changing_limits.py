@@ -1,7 +1,5 @@
 """An in-memory cluster whose servers restart with other limits."""
 
-from __future__ import annotations
-
 from contextlib import asynccontextmanager
 
 import anyio

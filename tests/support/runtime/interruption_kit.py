@@ -3,8 +3,6 @@
 SQLite's writes within one statement are not separated, and unsynced data is never lost.
 """
 
-from __future__ import annotations
-
 import io
 import os
 import sqlite3

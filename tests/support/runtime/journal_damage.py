@@ -1,7 +1,5 @@
 """A cluster with a short history in real files, and a way to damage its journals."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from distinv.config import SECOND

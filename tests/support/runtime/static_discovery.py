@@ -1,7 +1,5 @@
 """Servers that find each other only through a listed address."""
 
-from __future__ import annotations
-
 LONG_ENOUGH_S = 5
 """Virtual time within which a promotion, a join or a dissolution would have happened."""
 

@@ -1,7 +1,5 @@
 """Data directories in any state, written entry by entry without running a server."""
 
-from __future__ import annotations
-
 import os
 import sqlite3
 import stat

@@ -1,7 +1,5 @@
 """A cluster with real files and a short log, for tests of repairs."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing
 

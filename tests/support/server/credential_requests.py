@@ -1,7 +1,5 @@
 """Deliver a message to a server as if a credential's holder had sent it."""
 
-from __future__ import annotations
-
 from distinv.credentials import make_claims
 from distinv.entry import NodeId
 from distinv.testing.virtual_hosts import Server

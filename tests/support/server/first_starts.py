@@ -4,8 +4,6 @@
 soon as a second cluster exists, even one that would dissolve later.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 import time

@@ -1,7 +1,5 @@
 """Two clusters with the same name on one virtual network."""
 
-from __future__ import annotations
-
 from distinv import calls
 from distinv.api import query_builders
 from distinv.config import SECOND

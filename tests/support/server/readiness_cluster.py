@@ -1,7 +1,5 @@
 """A virtual cluster that checks its readiness: if all servers are ready, any one may stop."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from distinv.api import calls

@@ -1,7 +1,5 @@
 """A small shop in virtual time, and ways to damage its stores."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from distinv.api import calls, query_builders

@@ -1,7 +1,5 @@
 """Server ids and snapshot heads for the tests of snapshot transfers."""
 
-from __future__ import annotations
-
 from distinv.entry import Ballot, NodeId, Position, SnapshotHead, Voter, VoterSet
 
 ANNE, BERT, CARL = NodeId(1), NodeId(2), NodeId(3)

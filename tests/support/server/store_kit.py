@@ -1,7 +1,5 @@
 """The applier, the maintenance and the repair of one server, with fakes for all around them."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from unittest.mock import Mock
 

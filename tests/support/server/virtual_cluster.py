@@ -1,7 +1,5 @@
 """Ready-made servers and clusters on a virtual network."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Check that errors do not reveal the password of a shared log's URL."""
 
-from __future__ import annotations
-
 
 def assert_no_secret(error):
     while error is not None:

@@ -1,7 +1,5 @@
 """A cluster on an in-memory shared log that can lag, fail and lose records."""
 
-from __future__ import annotations
-
 from contextlib import asynccontextmanager
 
 import anyio

@@ -1,7 +1,5 @@
 """Run pytest with distinv's plugin in a child process."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

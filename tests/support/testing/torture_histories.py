@@ -1,7 +1,5 @@
 """Recorded calls and their results, as input for the torture test's checker."""
 
-from __future__ import annotations
-
 from hashlib import sha256
 from typing import Any
 

@@ -1,7 +1,5 @@
 """In-process ASGI test client that needs no sockets and supports streaming responses."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import AsyncIterator

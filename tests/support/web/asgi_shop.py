@@ -1,7 +1,5 @@
 """A shop whose live page is called through ASGI, without sockets or a browser."""
 
-from __future__ import annotations
-
 from contextlib import asynccontextmanager
 from types import SimpleNamespace
 from urllib.parse import parse_qsl, urlencode

@@ -4,8 +4,6 @@ The cluster and the page run in this process. To skip time, they are told that t
 suspended, and the clocks of each phone are moved by the same amount.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, contextmanager

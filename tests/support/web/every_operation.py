@@ -1,7 +1,5 @@
 """A valid request for each operation, for tests that run over all of them."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

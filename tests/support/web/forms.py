@@ -1,7 +1,5 @@
 """Reads the forms of the live page, and fills them in as a browser without JavaScript would."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 from html.parser import HTMLParser
 from urllib.parse import urlencode

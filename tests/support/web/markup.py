@@ -1,7 +1,5 @@
 """Reads texts, tables and links from the HTML of the live page."""
 
-from __future__ import annotations
-
 import re
 from html import unescape
 

@@ -1,7 +1,5 @@
 """The Scan screen, used as a browser without JavaScript would use it."""
 
-from __future__ import annotations
-
 import re
 from html import unescape
 

@@ -1,7 +1,5 @@
 """Test helper that serves an application like `distinv web`, in the test's event loop."""
 
-from __future__ import annotations
-
 import re
 import socket
 from collections.abc import AsyncIterator

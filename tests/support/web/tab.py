@@ -1,7 +1,5 @@
 """A tab of a browser without JavaScript."""
 
-from __future__ import annotations
-
 import html
 import re
 from urllib.parse import urlencode

@@ -1,7 +1,5 @@
 """Models of Shopify and WooCommerce, and the page's view that sends them the stock."""
 
-from __future__ import annotations
-
 import base64
 import csv
 import io

@@ -1,7 +1,5 @@
 """`GET /sellable`."""
 
-from __future__ import annotations
-
 import pytest
 
 pytestmark = pytest.mark.anyio

@@ -1,7 +1,5 @@
 """The manual's till over HTTP, through an outage, a count, a restore and the expiry of its keys."""
 
-from __future__ import annotations
-
 from contextlib import asynccontextmanager
 from datetime import timedelta
 from functools import partial

@@ -1,7 +1,5 @@
 """`to_json` converts every result, so that FastAPI can return it."""
 
-from __future__ import annotations
-
 import json
 from base64 import urlsafe_b64decode
 from dataclasses import make_dataclass

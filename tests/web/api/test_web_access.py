@@ -1,7 +1,5 @@
 """Rights of callers without a valid credential, and the information they can see."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import socket

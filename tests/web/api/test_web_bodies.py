@@ -1,7 +1,5 @@
 """No operation runs if part of its request is missing or would be ignored."""
 
-from __future__ import annotations
-
 import pytest
 from support.web.asgi_caller import Caller
 from support.web.every_operation import every_request, last_seq

@@ -1,7 +1,5 @@
 """The checkout's property test, with a shop that uses HTTP as the manual describes."""
 
-from __future__ import annotations
-
 from collections import Counter
 from contextlib import suppress
 from functools import partial

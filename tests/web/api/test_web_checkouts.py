@@ -1,7 +1,5 @@
 """The routes under /checkouts."""
 
-from __future__ import annotations
-
 from inspect import signature
 from unittest.mock import DEFAULT, patch
 from urllib.parse import quote

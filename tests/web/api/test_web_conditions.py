@@ -1,7 +1,5 @@
 """Every route either honors If-Match and If-None-Match or rejects them."""
 
-from __future__ import annotations
-
 import anyio
 import pytest
 from support.web.asgi_caller import Caller

@@ -1,7 +1,5 @@
 """The OpenAPI document describes what the API sends, in a form that generators can use."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Status codes and problem details of rejected requests."""
 
-from __future__ import annotations
-
 import pytest
 from support.web.asgi_caller import Caller
 

@@ -1,7 +1,5 @@
 """Idempotency keys in the API and on the page: quoting, and unknown outcomes."""
 
-from __future__ import annotations
-
 import re
 import secrets
 from types import SimpleNamespace

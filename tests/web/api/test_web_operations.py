@@ -1,7 +1,5 @@
 """HTTP coverage of the client's API, including `execute`, administration and metrics."""
 
-from __future__ import annotations
-
 import inspect
 import json
 import shutil

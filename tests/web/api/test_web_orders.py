@@ -1,7 +1,5 @@
 """Order changes, returns, backorders, stocktakes, barcodes and past stock over HTTP."""
 
-from __future__ import annotations
-
 import json
 from datetime import datetime, timedelta
 from urllib.parse import quote

@@ -1,7 +1,5 @@
 """HTTP on a real socket: upgrade offers, broken bodies, `Expect`, and limits on headers."""
 
-from __future__ import annotations
-
 import anyio
 import pytest
 from support.web.every_operation import last_seq

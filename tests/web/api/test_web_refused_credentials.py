@@ -1,7 +1,5 @@
 """The application closes the client of a refused credential, which would otherwise keep dialing."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from urllib.parse import urlencode
 

@@ -1,7 +1,5 @@
 """A request that a retry could apply twice needs an Idempotency-Key."""
 
-from __future__ import annotations
-
 import pytest
 
 from distinv.web.openapi import document

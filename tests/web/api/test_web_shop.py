@@ -1,7 +1,5 @@
 """Typical workflows of a web shop over HTTP."""
 
-from __future__ import annotations
-
 import pytest
 from starlette.applications import Starlette
 from starlette.routing import Mount

@@ -1,7 +1,5 @@
 """The option `happened`, and shortfalls in the responses of the HTTP API."""
 
-from __future__ import annotations
-
 import pytest
 
 from distinv import Level

@@ -1,7 +1,5 @@
 """Streams share one watch, but each receives the same changes as a separate watch would."""
 
-from __future__ import annotations
-
 import json
 from contextlib import aclosing
 from random import Random

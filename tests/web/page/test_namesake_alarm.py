@@ -1,7 +1,5 @@
 """The interfaces that show a second cluster of the same name, and those that stay green."""
 
-from __future__ import annotations
-
 import pytest
 from support.polling import eventually
 

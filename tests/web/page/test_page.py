@@ -1,7 +1,5 @@
 """Forms, rights and languages of the live page, tested without a browser or JavaScript."""
 
-from __future__ import annotations
-
 import json
 import re
 from datetime import UTC, datetime, timedelta

@@ -1,7 +1,5 @@
 """A booking has one row for each level, with the quantity entered and the resulting stock."""
 
-from __future__ import annotations
-
 import html
 import re
 from datetime import timedelta

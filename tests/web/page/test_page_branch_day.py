@@ -1,7 +1,5 @@
 """A day in one of 150 branches, on a phone. `DISTINV_SCREENSHOTS` names a folder for pictures."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 from zoneinfo import ZoneInfo
 

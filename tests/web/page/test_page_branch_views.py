@@ -1,7 +1,5 @@
 """Reordering, History, the feed and the warnings, as one branch of several sees them."""
 
-from __future__ import annotations
-
 import csv
 from contextlib import asynccontextmanager
 from datetime import UTC, datetime, timedelta

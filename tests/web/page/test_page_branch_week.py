@@ -3,8 +3,6 @@
 The clerk does the paperwork late, so each booking states its day.
 """
 
-from __future__ import annotations
-
 import csv
 import re
 from datetime import UTC, datetime, timedelta

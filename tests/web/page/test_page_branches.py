@@ -1,7 +1,5 @@
 """The page in a chain of branches, tested without a browser or JavaScript."""
 
-from __future__ import annotations
-
 import re
 from datetime import timedelta
 from urllib.parse import urlencode

@@ -1,7 +1,5 @@
 """Creating and deleting items and locations, and quantities that outlast a change of unit."""
 
-from __future__ import annotations
-
 import pytest
 from support.web.asgi_shop import on_hand
 from support.web.forms import forms_in

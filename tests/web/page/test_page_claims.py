@@ -1,7 +1,5 @@
 """The page never ships a claim, which a till of release 0.7 may have left in the store."""
 
-from __future__ import annotations
-
 import pytest
 
 from distinv.testing import jumping_clock

@@ -1,7 +1,5 @@
 """Another tab continues the queue of a tab that was closed."""
 
-from __future__ import annotations
-
 import pytest
 from playwright.sync_api import expect
 from support.web.browser_shop import IN_BROWSER, Phone, chromium, open_shop

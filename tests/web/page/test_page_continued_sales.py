@@ -1,7 +1,5 @@
 """Reordering continues from the previous visit, with the figures of a new reading."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from datetime import timedelta
 from itertools import count

@@ -1,7 +1,5 @@
 """Several shops on one host, whose pages all receive each other's cookies."""
 
-from __future__ import annotations
-
 from contextlib import asynccontextmanager
 
 import pytest

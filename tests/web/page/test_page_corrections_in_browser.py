@@ -1,7 +1,5 @@
 """A clerk corrects a list during an outage, and nothing stale is booked."""
 
-from __future__ import annotations
-
 import os
 
 import pytest

@@ -1,7 +1,5 @@
 """A stocktake's review asks which of the waiting orders had left when their items were counted."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """The ticks for waiting orders in a stocktake's review, on a phone."""
 
-from __future__ import annotations
-
 from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import expect
 from support.web.browser_shop import IN_BROWSER, chromium, open_shop

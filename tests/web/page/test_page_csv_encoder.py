@@ -1,7 +1,5 @@
 """The caches of `CsvEncoder` save work, and never give a cell the encoding of another value."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from decimal import Decimal
 from unittest.mock import Mock

@@ -1,7 +1,5 @@
 """The days by which Reordering divides an item's sales, compared with a model of the shelf."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from datetime import datetime, timedelta
 from math import ceil

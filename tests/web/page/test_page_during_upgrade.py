@@ -1,7 +1,5 @@
 """The page of this release, while the servers still run the protocol of 1.1."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import anyio

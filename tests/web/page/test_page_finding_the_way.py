@@ -1,7 +1,5 @@
 """Searches, sign-ins, addresses and reports that must not end in a dead end."""
 
-from __future__ import annotations
-
 import base64
 
 import pytest

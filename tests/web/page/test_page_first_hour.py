@@ -3,8 +3,6 @@
 `DISTINV_SCREENSHOTS` names a folder for pictures of the views.
 """
 
-from __future__ import annotations
-
 import csv
 import gzip
 import io

@@ -1,7 +1,5 @@
 """The page shows each movement in the unit in which it was booked."""
 
-from __future__ import annotations
-
 import csv
 
 import pytest

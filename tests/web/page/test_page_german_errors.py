@@ -1,7 +1,5 @@
 """Errors of the servers, the client and the operating system reach the German page in German."""
 
-from __future__ import annotations
-
 import errno
 import re
 

@@ -1,7 +1,5 @@
 """Every text of the importer is a message, and the German page has a template for it."""
 
-from __future__ import annotations
-
 import ast
 import re
 import tomllib

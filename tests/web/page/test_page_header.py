@@ -1,7 +1,5 @@
 """Every form that moves or counts goods says where and when, tested without JavaScript."""
 
-from __future__ import annotations
-
 import re
 from datetime import timedelta
 from urllib.parse import parse_qs, urlsplit

@@ -1,7 +1,5 @@
 """Files lists the imports that the history has, and History shows what became of a booking."""
 
-from __future__ import annotations
-
 import pytest
 from support.web.asgi_shop import KEY, running_page
 from support.web.tab import Tab

@@ -1,7 +1,5 @@
 """Undoing an earlier import, and reading the history, on a phone."""
 
-from __future__ import annotations
-
 import pytest
 from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import expect

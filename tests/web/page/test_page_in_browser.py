@@ -1,7 +1,5 @@
 """The page in Chromium, served by `distinv web` in front of three server processes."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

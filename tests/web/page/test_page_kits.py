@@ -1,7 +1,5 @@
 """Kits on the live page, used like a browser without JavaScript would use it."""
 
-from __future__ import annotations
-
 import re
 from datetime import UTC, datetime, timedelta
 from urllib.parse import quote

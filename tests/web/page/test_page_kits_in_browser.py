@@ -1,7 +1,5 @@
 """Kits in a browser: the rows of the item form, the question about a code, and the queue."""
 
-from __future__ import annotations
-
 import pytest
 from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import expect

@@ -1,7 +1,5 @@
 """The page's lists, item form and stocktake review, tested without a browser or JavaScript."""
 
-from __future__ import annotations
-
 import re
 from datetime import timedelta
 from decimal import Decimal

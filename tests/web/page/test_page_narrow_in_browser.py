@@ -1,7 +1,5 @@
 """Long words and long choices fit a phone's screen."""
 
-from __future__ import annotations
-
 import pytest
 from support.web.browser_shop import IN_BROWSER, SCREEN, chromium, open_shop
 

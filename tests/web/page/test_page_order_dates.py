@@ -1,7 +1,5 @@
 """The quick start with common order exports, and the page's questions about their dates."""
 
-from __future__ import annotations
-
 import csv
 import io
 import re

@@ -1,7 +1,5 @@
 """The browser's queue and the time field, one situation at a time."""
 
-from __future__ import annotations
-
 import json
 import os
 from datetime import UTC, datetime, timedelta

@@ -7,8 +7,6 @@ queues or counts: it only moves goods as the pressed button says.
 Set DISTINV_PAGE_DAYS to run more days. With `-s`, the output ends with a summary.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections import Counter

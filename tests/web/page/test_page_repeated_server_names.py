@@ -1,7 +1,5 @@
 """The log and the page add a server's address if another server has the same name."""
 
-from __future__ import annotations
-
 import anyio
 import pytest
 from support.web.asgi_caller import Caller

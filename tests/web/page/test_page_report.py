@@ -1,7 +1,5 @@
 """The stock report on the page and in the HTTP API."""
 
-from __future__ import annotations
-
 import json
 from datetime import timedelta
 

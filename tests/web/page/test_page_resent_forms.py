@@ -1,7 +1,5 @@
 """A form that is sent again after an outage has the time of its first attempt."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 import anyio

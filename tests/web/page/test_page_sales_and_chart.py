@@ -1,7 +1,5 @@
 """The sales of the last four weeks, and the chart's times, in a store with a scripted clock."""
 
-from __future__ import annotations
-
 import re
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal

@@ -1,7 +1,5 @@
 """The scan screen and Undo, used like a browser without JavaScript would use them."""
 
-from __future__ import annotations
-
 import re
 
 import anyio

@@ -1,7 +1,5 @@
 """Several people in one stocktake, with browsers that have no JavaScript."""
 
-from __future__ import annotations
-
 import pytest
 from support.web.asgi_shop import COUNT
 from support.web.tab import Tab

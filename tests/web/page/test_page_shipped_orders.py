@@ -1,7 +1,5 @@
 """The page's advice on orders that were shipped after a count, or cancelled after shipping."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 
 import pytest

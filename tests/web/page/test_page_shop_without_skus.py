@@ -1,7 +1,5 @@
 """A Shopify shop without SKUs, from its first list to the file that it gets back."""
 
-from __future__ import annotations
-
 import pytest
 from support.web.asgi_shop import running_page
 from support.web.tab import Tab

@@ -1,7 +1,5 @@
 """The page's figures, forms and messages at a level with a shortfall."""
 
-from __future__ import annotations
-
 import csv
 import re
 from datetime import UTC, datetime, timedelta

@@ -1,7 +1,5 @@
 """The sign-in form and its cookie."""
 
-from __future__ import annotations
-
 import pytest
 from support.web.asgi_shop import KEY
 from support.web.tab import Tab

@@ -1,7 +1,5 @@
 """The live page directly after a start, while the stock is still being loaded."""
 
-from __future__ import annotations
-
 import anyio
 import pytest
 from support.web.asgi_caller import Caller

@@ -1,7 +1,5 @@
 """A stocktake on several phones. `DISTINV_SCREENSHOTS` names a folder for pictures."""
 
-from __future__ import annotations
-
 import os
 from datetime import UTC, datetime, timedelta
 

@@ -1,7 +1,5 @@
 """The page undoes a booking without changing a figure that a stock list has set since."""
 
-from __future__ import annotations
-
 import pytest
 from support.overwrites import send_overwrite
 from support.web.asgi_shop import on_hand

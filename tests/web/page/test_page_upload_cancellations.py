@@ -1,7 +1,5 @@
 """Uploads of orders that meet a count."""
 
-from __future__ import annotations
-
 import pytest
 from support.web.asgi_shop import running_page
 from support.web.tab import Tab

@@ -1,7 +1,5 @@
 """The names and barcodes that the page offers to read from a list."""
 
-from __future__ import annotations
-
 import pytest
 from support.web.asgi_shop import running_page
 from support.web.tab import Tab

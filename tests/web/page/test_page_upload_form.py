@@ -1,7 +1,5 @@
 """The one form of an upload's preview, in a browser without JavaScript."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

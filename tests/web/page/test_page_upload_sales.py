@@ -1,7 +1,5 @@
 """Uploads of sales without order numbers, and of orders with unlisted items."""
 
-from __future__ import annotations
-
 import pytest
 from support.web.asgi_shop import running_page
 from support.web.tab import Tab

@@ -1,7 +1,5 @@
 """The questions and warnings of a preview whose file follows earlier uploads."""
 
-from __future__ import annotations
-
 import pytest
 from support.web.asgi_shop import running_page
 from support.web.markup import text_of

@@ -1,7 +1,5 @@
 """An upload's typed time, beside the file's own dates, an earlier booking or a later count."""
 
-from __future__ import annotations
-
 from datetime import datetime, timedelta
 
 import pytest

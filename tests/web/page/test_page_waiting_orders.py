@@ -1,7 +1,5 @@
 """Waiting orders on the page and over HTTP."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 
 import httpx

@@ -1,7 +1,5 @@
 """The view "Send the stock to your web shop"."""
 
-from __future__ import annotations
-
 import re
 from datetime import timedelta
 

@@ -1,7 +1,5 @@
 """Three weeks of a shop with a till and a web shop, whose owner follows docs/use/web-shop.md."""
 
-from __future__ import annotations
-
 import html
 import re
 from collections import Counter

@@ -6,8 +6,6 @@ By default, the test uses a small generated file. Two environment variables chan
 - `DISTINV_SCREENSHOTS` names a folder for screenshots of each step, at two widths.
 """
 
-from __future__ import annotations
-
 import csv
 import io
 import os

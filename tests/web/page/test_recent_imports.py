@@ -1,7 +1,5 @@
 """The search for the latest imports, in histories that an archive or a restore has cut."""
 
-from __future__ import annotations
-
 import anyio
 import pytest
 from support.checked_store import DAY_US, Clock

@@ -5,8 +5,6 @@ instead, unless an earlier count contains them. The ledger shows that change, un
 the start contains them too. From then on, the level's last count before the start must decide.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 
 from distinv.api.backend import Backend

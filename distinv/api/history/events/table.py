@@ -1,7 +1,5 @@
 """The temporary database in which events are corrected and sorted, so that they need no memory."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Iterator
 from contextlib import closing, contextmanager

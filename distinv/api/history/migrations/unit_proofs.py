@@ -7,8 +7,6 @@ have changed under them. The item's next change then usually proves its unit. Ot
 previous change does.
 """
 
-from __future__ import annotations
-
 from attrs import define
 
 from distinv._util.messages import Message

@@ -1,7 +1,5 @@
 """Parse the untrusted XML of a workbook as a stream of events, without building a tree."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TypeAlias
 from xml.parsers import expat

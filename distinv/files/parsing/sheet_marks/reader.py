@@ -4,8 +4,6 @@ Calamine returns an error, an uncalculated formula and the covered part of a mer
 cells. This package runs in the loader's process, within its limits.
 """
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Callable, Sequence
 from typing import IO

@@ -3,8 +3,6 @@
 Calamine, which reads the values, does not report these. Rows and columns count from 0.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 

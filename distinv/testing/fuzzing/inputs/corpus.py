@@ -1,7 +1,5 @@
 """Seed corpus: real datagrams and their contents, captured from a short simulated run."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
 from functools import cache, partial

@@ -5,8 +5,6 @@ from the victim itself: its promised ballots, log positions, voter ids and sessi
 one message need not be consistent with each other.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import cache
 from random import Random

@@ -5,8 +5,6 @@ They are either mutated as bytes, or decoded as MessagePack, mutated as a tree a
 which leaves the other fields valid.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from random import Random
 from typing import Any
@@ -133,7 +131,7 @@ class Mutator:
         """
         try:
             tree = _unpack(data)
-        except (msgspec.MsgspecError, ValueError, RecursionError):
+        except msgspec.MsgspecError, ValueError, RecursionError:
             return self.mutate_bytes(data)
         if not isinstance(tree, list) or not tree:
             return self.mutate_bytes(data)
@@ -142,7 +140,7 @@ class Mutator:
             copies_max //= self._change(tree, copies_max)
         try:
             return _pack(tree)[:BYTES_MAX]
-        except (msgspec.MsgspecError, OverflowError, TypeError, ValueError):
+        except msgspec.MsgspecError, OverflowError, TypeError, ValueError:
             return self.mutate_bytes(data)
 
     def _change(self, tree: list[Any], copies_max: int) -> int:

@@ -3,15 +3,13 @@
 Each workbook has one sheet, `Stock`. Rows and columns are numbered from 0.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from io import BytesIO
 from struct import pack
 from typing import TypeAlias
 from zipfile import ZIP_DEFLATED, ZipFile, ZipInfo
 
-Cells: TypeAlias = Mapping[tuple[int, int], str]
+type Cells = Mapping[tuple[int, int], str]
 """Text by (row, column), in row order."""
 Parts: TypeAlias = dict[str, bytes]
 

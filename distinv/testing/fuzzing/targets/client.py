@@ -1,7 +1,5 @@
 """Fuzz target for a client that talks to malicious servers which have the cluster key."""
 
-from __future__ import annotations
-
 from random import Random
 from typing import Any
 

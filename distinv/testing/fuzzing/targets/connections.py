@@ -1,7 +1,5 @@
 """Fuzz target for the TCP transport: the bytes that a stranger sends over one connection."""
 
-from __future__ import annotations
-
 from io import BytesIO
 from random import Random
 from socket import socket

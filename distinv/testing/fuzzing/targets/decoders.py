@@ -1,7 +1,5 @@
 """Fuzz targets for the functions that decode bytes into values."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from random import Random

@@ -1,7 +1,5 @@
 """Fuzz targets for file import. Any file must quickly produce a report or InvalidRequest."""
 
-from __future__ import annotations
-
 import json
 import re
 import resource

@@ -7,8 +7,6 @@ The *insider* has the key and has completed the handshake. Its datagrams are val
 messages that no real server or client would send.
 """
 
-from __future__ import annotations
-
 from random import Random
 from typing import Any
 
@@ -460,7 +458,7 @@ class Insider(ServerFuzz):
     def feed(self, data: bytes) -> str:
         try:
             return self._feed(data)
-        except (InvariantBroken, UpgradeNeeded):
+        except InvariantBroken, UpgradeNeeded:
             self.stopped += 1
             self._set_up()
             return "stopped"
@@ -494,7 +492,7 @@ class Insider(ServerFuzz):
             try:
                 self._replaced.start()
                 self.stuck += not self.works()
-            except (InvariantBroken, UpgradeNeeded):
+            except InvariantBroken, UpgradeNeeded:
                 self.stopped += 1
         self._set_up()
 

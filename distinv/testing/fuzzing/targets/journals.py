@@ -1,7 +1,5 @@
 """Fuzz target for journal recovery from corrupted segment files."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import cache
 from pathlib import Path

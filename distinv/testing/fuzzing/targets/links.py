@@ -1,7 +1,5 @@
 """Fuzz target for the link layer: a single endpoint and a malicious peer that has the key."""
 
-from __future__ import annotations
-
 from random import Random
 
 from attrs import evolve

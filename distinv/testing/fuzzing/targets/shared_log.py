@@ -1,7 +1,5 @@
 """Fuzz target for shared log records. Other programs may publish anything to the same stream."""
 
-from __future__ import annotations
-
 from distinv.errors import StorageError
 from distinv.sharedlog import records
 from distinv.sharedlog.api import LogRecord

@@ -5,8 +5,6 @@ content. Each input is a whole store file, mutated at the byte or table level. T
 recomputed to match, and so is the state digest if the file is still readable.
 """
 
-from __future__ import annotations
-
 import sqlite3
 import tempfile
 from collections.abc import Callable, Iterable

@@ -8,8 +8,6 @@ skipping the command would make its state differ from that of newer servers. Onl
 a later release can append such a command.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from random import Random
 
@@ -166,7 +164,7 @@ def _is_batch_of_later_release(data: bytes, machine: StateMachine) -> bool:
         batch = decode_batch(data)
     except msgspec.ValidationError:
         return True  # The payload is well-formed, but has a command that this release lacks.
-    except (msgspec.MsgspecError, ValueError, RecursionError):
+    except msgspec.MsgspecError, ValueError, RecursionError:
         return False
     return any(_needs_later_release(command, machine) for command in batch)
 

@@ -1,7 +1,5 @@
 """Checks that a server that must not vote gets a vote only at the operator's request."""
 
-from __future__ import annotations
-
 from distinv.core.leader import Leader
 from distinv.core.node import Node
 from distinv.entry import NO_BALLOT, Ballot, NodeId

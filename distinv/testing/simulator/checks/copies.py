@@ -1,7 +1,5 @@
 """Checks invariants 1 and 2 of `server/peers/copies.py`. The schedule `copy-lost` checks 3."""
 
-from __future__ import annotations
-
 from distinv.server.engine import Engine
 from distinv.testing.simulator.checks.history import SafetyViolation
 from distinv.wire.messages import CopyRecords

@@ -4,8 +4,6 @@ The reference model covers only commands. This module adds sessions, revocations
 protocol version, and the position of each change in the history.
 """
 
-from __future__ import annotations
-
 from bisect import bisect
 from collections import Counter
 from collections.abc import Sequence

@@ -4,8 +4,6 @@ A retried request may enter the log twice, and a switch does not name its reques
 switch is therefore accepted if any request with the same names could have caused it.
 """
 
-from __future__ import annotations
-
 from bisect import bisect
 from collections.abc import Iterable
 

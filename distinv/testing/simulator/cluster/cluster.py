@@ -1,7 +1,5 @@
 """The servers and clients of a run, and the operations that faults and scenarios apply to them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from random import Random

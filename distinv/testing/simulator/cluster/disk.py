@@ -1,7 +1,5 @@
 """A simulated disk, with slow, stalled and failed syncs and with bit rot."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from copy import deepcopy
 from random import Random

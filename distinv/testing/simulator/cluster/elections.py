@@ -4,8 +4,6 @@ An election ends when a server wins. It begins with the first step since any ser
 earlier if the winner had already lost its leader then, as in a partition.
 """
 
-from __future__ import annotations
-
 from distinv.core.events import LogMessage
 from distinv.testing.election_report import ElectionReport, summarize
 

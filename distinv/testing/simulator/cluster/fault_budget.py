@@ -6,10 +6,7 @@ rule applies to every voter set that is in use or may be used next.
 A damaged journal counts as lost, because its server may have to rejoin under a new id.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
-from typing import TypeAlias
 
 from distinv.config import Limits
 from distinv.core.bootstrap import odd_voters
@@ -19,7 +16,7 @@ from distinv.entry import NodeId
 from distinv.testing.simulator.cluster.servers import SimServer
 from distinv.testing.simulator.cluster.settings import PlanSettings
 
-VoterIds: TypeAlias = tuple[NodeId, ...]
+type VoterIds = tuple[NodeId, ...]
 
 
 class FaultBudget:

@@ -9,8 +9,6 @@ Besides the built-in plugins, a switch can name three others of each kind:
 The server `Plan.lacks_plugins` has only the built-in plugins.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from random import Random
 from typing import NoReturn, Protocol

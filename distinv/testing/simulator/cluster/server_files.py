@@ -1,7 +1,5 @@
 """Opening and repairing a simulated server's journal and store, as `runtime/` does with files."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """A simulated server's `never-vote`, `server-addresses` and `watched-copies` files."""
 
-from __future__ import annotations
-
 from attrs import define, field
 
 from distinv.entry import NodeId

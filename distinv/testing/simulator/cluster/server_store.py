@@ -1,7 +1,5 @@
 """A simulated server's store: its durable copy, and the damage that faults have done to it."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Callable
 from pathlib import Path

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, NamedTuple
 
 from distinv.storage.api import Record
 
@@ -19,7 +19,7 @@ class CrashPoint(NamedTuple):
     down_us: int
 
 
-WriteTrap: TypeAlias = "Callable[[SimServer, Sequence[Record]], CrashPoint | None]"
+type WriteTrap = "Callable[[SimServer, Sequence[Record]], CrashPoint | None]"
 
 
 class _CrashAfterSync(NamedTuple):

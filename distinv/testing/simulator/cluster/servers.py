@@ -3,8 +3,6 @@
 This module has the server's lifecycle and its turns. Its parts are in the `server_*` modules.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial

@@ -1,7 +1,5 @@
 """The settings of a simulated cluster, and the server configuration that follows from them."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 
 from attrs import evolve, frozen

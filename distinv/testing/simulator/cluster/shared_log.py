@@ -7,8 +7,6 @@ Some faults also affect the in-memory log service (see `faults/shared_log.py`). 
 service may fail before or after taking effect, and records may arrive late or twice.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine, Generator
 from functools import partial
 from random import Random
@@ -43,7 +41,7 @@ _Register = Callable[[Callable[[], None]], None]
 
 
 @coroutine
-def _suspend(register: _Register) -> Generator[_Register, None, None]:
+def _suspend(register: _Register) -> Generator[_Register]:
     """Suspend the current task, and pass `register` a function that resumes it."""
     yield register
 

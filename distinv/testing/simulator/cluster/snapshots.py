@@ -1,7 +1,5 @@
 """A simulated server's snapshot storage, with read errors and checks on the stores it gives up."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 

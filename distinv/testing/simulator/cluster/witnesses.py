@@ -1,7 +1,5 @@
 """A careless choice of witnesses, which must not lead to a stale read."""
 
-from __future__ import annotations
-
 from distinv.client.context import Context
 from distinv.client.routing.finder import Finder
 from distinv.client.routing.witness import WitnessChoice

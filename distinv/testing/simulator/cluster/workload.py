@@ -1,7 +1,5 @@
 """The random workload of a simulated client, modeled on a shop."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from random import Random
 from typing import Any, NamedTuple

@@ -5,8 +5,6 @@ clients run the real `ClientSession`. All randomness comes from one seed and not
 host process, so a seed reproduces its run bit for bit.
 """
 
-from __future__ import annotations
-
 import hashlib
 from abc import ABC, abstractmethod
 from collections import defaultdict

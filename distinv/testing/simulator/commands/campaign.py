@@ -1,7 +1,5 @@
 """Simulation campaigns: resumable runs of many seeds, with a replay command for each failure."""
 
-from __future__ import annotations
-
 import hashlib
 import itertools
 import json as json_module

@@ -6,8 +6,6 @@ change to the plan shifts the timing of all later events, so each candidate plan
 several random streams before it is discarded.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 from attrs import evolve

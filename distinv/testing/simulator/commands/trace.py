@@ -1,7 +1,5 @@
 """Runs a single seed and prints its plan and trace, optionally after shrinking a failure."""
 
-from __future__ import annotations
-
 import json as json_module
 import sys
 from collections.abc import Iterable, Sequence

@@ -1,7 +1,5 @@
 """Random fault generation. Each run enables a random subset of fault kinds, at random rates."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from random import Random
 

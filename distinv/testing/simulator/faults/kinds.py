@@ -4,8 +4,6 @@ A fault does nothing if its target does not exist (for example, if there is no l
 therefore do not depend on each other, and any of them can be removed from a plan (see `plan.py`).
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from functools import partial

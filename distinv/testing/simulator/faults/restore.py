@@ -7,8 +7,6 @@ After the restore:
 - The cluster must serve new clients.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 

@@ -7,8 +7,6 @@ Some runs end with data loss:
   the clients can then notice that records are missing.
 """
 
-from __future__ import annotations
-
 from random import Random
 
 from distinv.sharedlog.events import SignOff

@@ -5,10 +5,8 @@ entries to each server are drawn. Heartbeats are left out, except for the last o
 suspects that its leader has failed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 
 from attrs import define, field
 
@@ -63,7 +61,7 @@ class Choice:
     """Time at which each log entry in the diagram was first sent, by log index."""
 
 
-Decoded: TypeAlias = list[tuple[Datagram, list[Message]]]
+type Decoded = list[tuple[Datagram, list[Message]]]
 
 
 def decode_all(recording: Recording, decoder: Decoder) -> Decoded:

@@ -5,8 +5,6 @@ style, so the diagram is readable in black and white. An opaque background keeps
 page.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 from textwrap import wrap

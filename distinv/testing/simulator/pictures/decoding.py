@@ -4,8 +4,6 @@ A long message spans several datagrams. The diagram shows the message on the dat
 its last byte, and on every retransmission of that datagram.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from attrs import define, field

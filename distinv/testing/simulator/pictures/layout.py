@@ -5,8 +5,6 @@ Consecutive events are drawn one below the other, and a long idle period becomes
 its duration.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from math import log2
 from textwrap import wrap

@@ -1,7 +1,5 @@
 """Diagram annotations for faults, commits and server state changes."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple

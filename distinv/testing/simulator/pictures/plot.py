@@ -1,7 +1,5 @@
 """Draws a comparison of elections as bar charts, with a column for each loss rate."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 from xml.etree import ElementTree as ET

@@ -3,8 +3,6 @@
 Recording does not change the run: it uses no random numbers and does not affect the run's digest.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

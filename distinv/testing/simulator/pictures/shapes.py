@@ -1,7 +1,5 @@
 """SVG primitives for diagrams."""
 
-from __future__ import annotations
-
 from math import hypot
 from typing import Any, NamedTuple, TypeAlias
 from xml.etree import ElementTree as ET

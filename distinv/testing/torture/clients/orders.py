@@ -1,7 +1,5 @@
 """The commands of a campaign that refer to earlier ones: orders, returns and stocktakes."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Sequence
 from random import Random

@@ -1,7 +1,5 @@
 """Recording of client calls and their responses during a campaign."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Awaitable, Callable
 from functools import partial

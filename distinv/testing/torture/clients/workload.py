@@ -4,8 +4,6 @@ The requests are generated from the seed. Every command has a unique reference, 
 shows whether it took effect.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from random import Random

@@ -1,7 +1,5 @@
 """Disk-full faults, implemented with a small tmpfs and a ballast file."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Faults that a campaign injects into the shared log service, in addition to the server faults."""
 
-from __future__ import annotations
-
 import shutil
 from collections import Counter
 from collections.abc import Callable, Sequence

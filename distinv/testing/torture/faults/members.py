@@ -5,8 +5,6 @@ Servers are therefore replaced one at a time, and the next fault waits until the
 to full size.
 """
 
-from __future__ import annotations
-
 import shutil
 
 import anyio

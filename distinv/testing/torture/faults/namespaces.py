@@ -13,8 +13,6 @@ clients      The same kind of route is added in the clients' namespace.
 loss         The bridge drops packets at random, and queues the rest on slow ports.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 from collections.abc import Iterator, Sequence

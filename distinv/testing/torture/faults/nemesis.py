@@ -4,8 +4,6 @@ A task that stops a server *holds* that server until the server is running again
 the server alone during that time. The campaign fails if a server exits while no task holds it.
 """
 
-from __future__ import annotations
-
 import os
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Iterator

@@ -4,8 +4,6 @@
 `distinv.testing.steering`). `Namespaces` in `namespaces.py` injects them on real links.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Protocol
 

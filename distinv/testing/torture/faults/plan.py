@@ -5,8 +5,6 @@ seed always produces the same schedules, but not the same run, because leadershi
 calls depend on real timing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from enum import StrEnum
 from random import Random

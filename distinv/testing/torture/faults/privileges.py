@@ -1,7 +1,5 @@
 """Helpers for the privileged system commands of a campaign, and cleanup after killed campaigns."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -5,8 +5,6 @@ Needed by: stores with open claims, which only tills of release 0.7 made.
 Only the till may fulfill its claim, because only the till knows the time of the sale.
 """
 
-from __future__ import annotations
-
 from distinv.api.till_references import is_of_till
 from distinv.model import Reservation
 from distinv.web.page.language import FormError
