@@ -25,10 +25,12 @@ PLUGINS = {
     "zlib_multicast": "any_size or garbage_does_no_harm",
     "mdns_discovery": "client_is_heard and trio",
     "unix_transport": "asyncio and (intact or closing or explicit_port)",
+    "sqlite_storage": "restart or locked",
 }
 """Each plugin, with the part of its conformance suite that runs by default."""
 SHORT = [EXAMPLES / f"{name}.py" for name in PROGRAMS]
-SHORT += [EXAMPLES / "plugins" / f"{name}.py" for name in PLUGINS]
+SHORT += [EXAMPLES / "plugins" / f"{name}.py" for name in PLUGINS if name != "sqlite_storage"]
+"""A storage has too many rules for a short example."""
 MAX_WAIT_S = 200
 
 

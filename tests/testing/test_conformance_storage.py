@@ -344,7 +344,7 @@ BROKEN_PLUGINS: list[tuple[str, StorageFactory, dict[str, object]]] = [
     ("test_it_is_used_between_recover_and_close", WrongException, {}),
     ("test_it_is_used_between_recover_and_close", ReadsAfterClose, {}),
     ("test_a_directory_is_locked_while_it_is_open", Unlocked, {}),
-    ("test_a_commit_that_returned_is_on_disk", Buffered, {}),
+    ("test_a_commit_that_returned_has_left_the_process", Buffered, {}),
     (
         "test_a_killed_process_loses_nothing_that_was_acknowledged",
         Buffered,
@@ -367,10 +367,13 @@ def test_suite_fails_for_broken_storage(
 ) -> None:
     check = partial(getattr(StorageSuite.of(factory)(), name), tmp_path, **arguments)
     try:
-        with pytest.raises((AssertionError, StorageError)):
+        with pytest.raises((AssertionError, StorageError)) as raised:
             check()
     except pytest.skip.Exception as skipped:
         raise AssertionError("the test was skipped instead of failing") from skipped
+    rule = raised.value.__notes__[-1].split('"')[1]
+    manual = Path(__file__).parents[2] / "docs/extend/plugins.md"
+    assert f"- **{rule}.**" in manual.read_text("utf-8")
 
 
 def test_each_conformance_test_is_checked_against_a_broken_plugin() -> None:

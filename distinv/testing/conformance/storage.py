@@ -6,6 +6,7 @@ import threading
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
+from functools import wraps
 from pathlib import Path
 from random import Random
 from typing import ClassVar, Self
@@ -63,12 +64,32 @@ _needs_fork = pytest.mark.skipif(
 )
 
 
+def _rule[**P](name: str) -> Callable[[Callable[P, None]], Callable[P, None]]:
+    """Make each failure of a test name the rule in the manual that the test checks."""
+
+    def decorate(test: Callable[P, None]) -> Callable[P, None]:
+        @wraps(test)
+        def checked(*args: P.args, **kwargs: P.kwargs) -> None:
+            try:
+                test(*args, **kwargs)
+            except Exception as error:
+                error.add_note(f'See the rule "{name}" in docs/extend/plugins.md#storage-rules')
+                raise
+
+        return checked
+
+    return decorate
+
+
 class StorageSuite(Suite):
     """Conformance tests for a storage plugin.
 
     A faulty storage can make a cluster unsafe. A record that it reports as durable counts as a vote
     or as a replica of a client's write, and must never be lost. The tests therefore concentrate on
     crashes and other failures.
+
+    The suite cannot see whether a commit is synced: a storage that loses commits in a power failure
+    passes it. Syncing before `commit` returns is the author's duty.
     """
 
     factory: ClassVar[StorageFactory]
@@ -85,6 +106,7 @@ class StorageSuite(Suite):
 
     # --- persistence --------------------------------------------------------------------------
 
+    @_rule("Empty storage")
     def test_a_blank_directory_holds_nothing(self, tmp_path: Path) -> None:
         """A new directory recovers as empty, so that the server generates a new id.
 
@@ -95,6 +117,7 @@ class StorageSuite(Suite):
             assert not recovered.torn, "a new directory must not be reported as torn"
             compare("in a new directory", contents_of(recovered), EMPTY)
 
+    @_rule("Restart")
     def test_what_is_committed_is_there_after_a_restart(self, tmp_path: Path) -> None:
         """The identity, promise, bootstrap record and log all survive a restart."""
         entries = log_of(b"", b"one", b"x" * 700, "größer".encode())
@@ -105,6 +128,7 @@ class StorageSuite(Suite):
         whole = Contents(7, "shop «süd»", BALLOT, tuple(entries), BOOTSTRAP, None)
         compare("after a restart", self._recover(tmp_path), whole)
 
+    @_rule("Restart")
     def test_the_last_promise_and_the_last_birth_count(self, tmp_path: Path) -> None:
         """Recovery returns the latest promise and the latest bootstrap record.
 
@@ -122,6 +146,7 @@ class StorageSuite(Suite):
         )
         assert found.birth == BootstrapRecord(None, (1,)), f"recovered outdated {found.birth}"
 
+    @_rule("Restart")
     def test_what_was_committed_goes_on_after_every_restart(self, tmp_path: Path) -> None:
         """Reopening the storage never overwrites committed entries."""
         entries: list[Entry] = []
@@ -135,6 +160,7 @@ class StorageSuite(Suite):
                 entries += more
         self._assert_recovers(tmp_path, entries)
 
+    @_rule("Order")
     def test_a_truncated_tail_is_replaced(self, tmp_path: Path) -> None:
         """A truncated tail can be replaced, as when a follower adopts a new leader's log."""
         old = log_of(b"a", b"b", b"c", b"d")
@@ -147,6 +173,7 @@ class StorageSuite(Suite):
                 _read(storage, 4, 4, 100)
         self._assert_recovers(tmp_path, [old[0], *new])
 
+    @_rule("Order")
     def test_one_commit_may_truncate_and_write_repeatedly(self, tmp_path: Path) -> None:
         """The records of a commit take effect in order, including repeated truncations."""
         old = log_of(b"a", b"b", b"c")
@@ -170,6 +197,7 @@ class StorageSuite(Suite):
             storage.commit([TruncateRecord(1), TruncateRecord(0), *records_of(log_of(b"other"))])
         self._assert_recovers(tmp_path, log_of(b"other"))
 
+    @_rule("Any commit")
     def test_a_commit_of_nothing_changes_nothing(self, tmp_path: Path) -> None:
         """An empty commit succeeds and changes nothing.
 
@@ -184,6 +212,7 @@ class StorageSuite(Suite):
             "after a commit that contains only the identity record", self._recover(tmp_path), named
         )
 
+    @_rule("Any commit")
     def test_a_large_commit_is_one(self, tmp_path: Path) -> None:
         """A commit of several megabytes succeeds. Busy servers write commits of that size."""
         entries = log_of(*(os.urandom(LARGE_BYTES // 3) for _ in range(3)), b"end")
@@ -192,6 +221,7 @@ class StorageSuite(Suite):
             assert_reads(storage, entries, "after a commit")
         self._assert_recovers(tmp_path, entries)
 
+    @_rule("Recovered entries")
     def test_what_was_recovered_stays_what_it_was(self, tmp_path: Path) -> None:
         """Later commits do not change the sequence of entries that `recover()` returned."""
         old = log_of(b"a", b"b", b"c")
@@ -210,6 +240,7 @@ class StorageSuite(Suite):
 
     # --- base records -------------------------------------------------------------------------
 
+    @_rule("Base")
     def test_a_base_that_is_in_the_log_forgets_what_lies_before(self, tmp_path: Path) -> None:
         """A `BaseRecord` that refers to an existing entry compacts the log up to that entry.
 
@@ -233,6 +264,7 @@ class StorageSuite(Suite):
         self._assert_recovers(tmp_path, [], base_at(entries[3].position))
 
     @pytest.mark.parametrize("what", ["past the end", "diverged history", "at the end"])
+    @_rule("Base")
     def test_a_base_that_is_not_in_the_log_forgets_everything(
         self, tmp_path: Path, what: str
     ) -> None:
@@ -265,6 +297,7 @@ class StorageSuite(Suite):
         whole = Contents(7, "shop «süd»", BALLOT, tuple(new), BOOTSTRAP, base)
         compare("after a new base", self._recover(tmp_path), whole)
 
+    @_rule("Order")
     def test_one_commit_may_move_the_base_among_other_records(self, tmp_path: Path) -> None:
         """If a commit mixes `BaseRecord`s with other records, all of them take effect in order."""
         old = log_of(b"a", b"b", b"c", b"d")
@@ -290,6 +323,7 @@ class StorageSuite(Suite):
         self._assert_recovers(tmp_path, end, last)
 
     @pytest.mark.parametrize(("first", "last"), [(1, 1), (3, 3), (3, 5), (1, 4), (6, 6)])
+    @_rule("Read range")
     def test_reading_what_a_base_forgot_is_refused(
         self, tmp_path: Path, first: int, last: int
     ) -> None:
@@ -307,6 +341,7 @@ class StorageSuite(Suite):
 
     # --- reading ------------------------------------------------------------------------------
 
+    @_rule("Read size")
     def test_reading_gives_the_range_up_to_about_the_bytes_asked_for(self, tmp_path: Path) -> None:
         """`read()` stops after about `max_bytes`, but always returns at least one entry.
 
@@ -331,6 +366,7 @@ class StorageSuite(Suite):
             )
 
     @pytest.mark.parametrize(("first", "last"), [(0, 1), (2, 1), (1, 3), (3, 3), (-1, -1)])
+    @_rule("Read range")
     def test_reading_what_is_not_there_is_refused(
         self, tmp_path: Path, first: int, last: int
     ) -> None:
@@ -345,6 +381,7 @@ class StorageSuite(Suite):
                 _read(storage, first, last, 100)
             assert_reads(storage, entries, "after an earlier read had failed")
 
+    @_rule("Threads")
     def test_other_threads_read_while_one_commits(self, tmp_path: Path) -> None:
         """`read()` works from any thread, also during a commit.
 
@@ -377,6 +414,7 @@ class StorageSuite(Suite):
     # --- invalid use --------------------------------------------------------------------------
 
     @pytest.mark.parametrize("what", [*invalid_commits()])
+    @_rule("Invalid commits")
     def test_a_commit_that_does_not_fit_ends_it_and_leaves_nothing(
         self, tmp_path: Path, what: str
     ) -> None:
@@ -398,6 +436,7 @@ class StorageSuite(Suite):
         assert found.promised == NO_BALLOT, "part of the failed commit was kept"
         assert list(found.entries) == first, "the failed commit changed the log"
 
+    @_rule("Lifetime")
     def test_it_is_used_between_recover_and_close(self, tmp_path: Path) -> None:
         """Calls before `recover()` or after `close()` are rejected, and `close()` is idempotent.
 
@@ -416,6 +455,7 @@ class StorageSuite(Suite):
         with must_reject("read() after close()"):
             _read(storage, 1, 1, 100)
 
+    @_rule("Lock")
     def test_a_directory_is_locked_while_it_is_open(self, tmp_path: Path) -> None:
         """An open directory is locked, because two servers using it would share one vote."""
         with self._open(tmp_path) as (storage, _):
@@ -436,8 +476,12 @@ class StorageSuite(Suite):
 
     # --- crashes and corruption ---------------------------------------------------------------
 
-    def test_a_commit_that_returned_is_on_disk(self, tmp_path: Path) -> None:
-        """When `commit()` returns, its records are in the files and not buffered in the process."""
+    @_rule("Crashes")
+    def test_a_commit_that_returned_has_left_the_process(self, tmp_path: Path) -> None:
+        """When `commit()` returns, its records are in the files and not buffered in the process.
+
+        The test reads through the operating system's cache, so it cannot see a missing sync.
+        """
         node, history = tmp_path / "node", commits()
         with self._open(tmp_path) as (storage, _):
             for number, (records, _) in enumerate(history):
@@ -454,6 +498,7 @@ class StorageSuite(Suite):
 
     @_needs_fork
     @pytest.mark.parametrize("acknowledged", [1, 3, 20, 60])
+    @_rule("Crashes")
     def test_a_killed_process_loses_nothing_that_was_acknowledged(
         self, tmp_path: Path, acknowledged: int
     ) -> None:
@@ -484,6 +529,7 @@ class StorageSuite(Suite):
 
     @_needs_fork
     @pytest.mark.parametrize("acknowledged", [12, 60])
+    @_rule("Crashes")
     def test_a_killed_process_that_forgets_loses_nothing_else(
         self, tmp_path: Path, acknowledged: int
     ) -> None:
@@ -514,6 +560,7 @@ class StorageSuite(Suite):
         again = len(self._recover(tmp_path).entries)
         assert again == len(found.entries) + 1, "an entry appended after recovery was lost"
 
+    @_rule("Truncated files")
     def test_files_that_end_early_give_whole_commits_or_an_error(self, tmp_path: Path) -> None:
         """A file truncated by a crash recovers to a commit boundary or raises `StorageError`."""
         states = self._write_samples(tmp_path)
@@ -531,6 +578,7 @@ class StorageSuite(Suite):
                 f"recovered a state that never existed: {summarize(found)}"
             )
 
+    @_rule("Flipped bits")
     def test_a_flipped_bit_is_never_served(self, tmp_path: Path) -> None:
         """A flipped bit is either harmless or detected, so a server with a corrupt log never votes.
 
