@@ -30,10 +30,17 @@ from distinv.runtime.data_dir.affiliation_file import (
     read_affiliation,
     save_affiliation,
 )
-from distinv.runtime.data_dir.applied_file import AppliedFile, AppliedMark, read_mark
+from distinv.runtime.data_dir.applied_file import AppliedFile, AppliedMark, applied_index, read_mark
 from distinv.runtime.data_dir.keyring_file import open_keyring
+from distinv.runtime.data_dir.restored_log import move_restored_log
 from distinv.runtime.data_dir.rolled_back_file import check_not_rolled_back
 from distinv.runtime.data_dir.startup_check import hash_at, open_store
+from distinv.runtime.data_dir.storage_file import (
+    StorageName,
+    read_storage,
+    save_storage,
+    wrong_storage,
+)
 from distinv.runtime.journal_repair import repair_journal
 from distinv.runtime.maintenance.ownership import inherit_owner
 from distinv.runtime.maintenance.recovery import check_not_interrupted
@@ -77,6 +84,7 @@ class Plan:
     """The discovery's name with its argument, unless it was given as a factory."""
     transport: TransportFactory
     storage: StorageFactory
+    storage_name: StorageName
     observer_group: ObserverGroup
     random: Random
     log: ChosenLog | None = None
@@ -166,10 +174,14 @@ class Resources:
 async def open_resources(plan: Plan) -> Resources:
     """Open the journal and the store.
 
-    Raises StorageError or PluginError, or ConfigError if a recovery is in progress.
+    Raises StorageError or PluginError, or ConfigError if a recovery is in progress or the
+    directory belongs to another storage.
     """
     check_not_interrupted(plan.data_dir)
     check_not_rolled_back(plan.data_dir, plan.settings.cluster_name)
+    saved, chosen = read_storage(plan.data_dir), plan.storage_name
+    if saved is not None and saved != chosen and saved.is_registered and chosen.is_registered:
+        raise wrong_storage(plan.data_dir, chosen)
     try:
         with blaming("storage"):
             storage = _new_storage(plan)
@@ -241,8 +253,15 @@ async def _open_on(plan: Plan, storage: Storage) -> Resources:
     if not inline and old_data.is_unfinished(plan.data_dir):
         await anyio.to_thread.run_sync(old_data.finish, plan.data_dir, _plugin_files(plan, storage))
         plan.observer_group.log("finished archiving the previous data")
-    recovered = storage.recover() if inline else await anyio.to_thread.run_sync(storage.recover)
-    recovered = required_result("storage", "recover", recovered)
+    if inline and os.path.exists(plan.data_dir / STORE_FILE):
+        raise ConfigError(
+            f"{plan.data_dir} has data on disk, which the storage {plan.storage_name.name!r} "
+            "cannot open; choose another storage, or an empty data directory"
+        )
+    if inline:
+        recovered = required_result("storage", "recover", storage.recover())
+    else:
+        recovered = await anyio.to_thread.run_sync(_recover_on_disk, plan, storage)
     # Check again, because a recovery may have started before we took the lock.
     check_not_interrupted(plan.data_dir)
     _check_directory(plan, recovered)
@@ -269,6 +288,7 @@ async def _open_on(plan: Plan, storage: Storage) -> Resources:
         has_log = recovered.base is not None or len(recovered.entries) > 0
         # A log also names the server's cluster, so a damaged file matters only without one.
         saved = _saved_affiliation(plan.data_dir, is_needed=not has_log)
+        save_storage(plan.data_dir, plan.storage_name)
         applied = _open_applied(plan.data_dir, machine, recovered)
     except BaseException:
         machine.abandon()
@@ -290,6 +310,29 @@ async def _open_on(plan: Plan, storage: Storage) -> Resources:
         applied=applied,
         affiliation=saved or affiliation_in_archives(plan.data_dir),
     )
+
+
+def _recover_on_disk(plan: Plan, storage: Storage) -> Recovered:
+    """Recover the storage. Raises ConfigError if it lacks a log that another storage may have."""
+    data_dir = plan.data_dir
+    saved = read_storage(data_dir)
+    is_journal = isinstance(storage, Journal)
+    has_data = applied_index(data_dir) > 0 and os.path.exists(data_dir / STORE_FILE)
+    needs_proof = has_data and saved != plan.storage_name
+    # Look for the storage's files first, because `recover` would create them.
+    names = getattr(storage, "file_names", ())
+    if isinstance(storage, Journal):
+        names = [storage.directory.absolute()]
+    if needs_proof and names and not any(os.path.lexists(data_dir / name) for name in names):
+        raise wrong_storage(data_dir, plan.storage_name)
+    recovered: Recovered = required_result("storage", "recover", storage.recover())
+    if recovered.node is not None or (is_journal and saved is None):
+        return recovered
+    if needs_proof:
+        raise wrong_storage(data_dir, plan.storage_name)
+    if saved is None:
+        return move_restored_log(data_dir, storage, plan.storage_name, recovered)
+    return recovered
 
 
 def _saved_affiliation(data_dir: Path, *, is_needed: bool) -> Affiliation | None:

@@ -24,6 +24,7 @@ _DATA_FILE = re.compile(
 _PERMANENT_FILE = re.compile(
     r"lock|up-to-date"
     r"|(keyring|cluster-membership|never-vote|server-addresses|watched-copies|backups-disk)(\.new)?"
+    r"|storage-name(\.new)?"
 )
 """The files that stay when the server starts over."""
 

@@ -16,6 +16,7 @@ from distinv.errors import StorageError
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.contents import StoreState, read_state
 from distinv.runtime.data_dir.applied_file import AppliedMark, has_writer, read_mark
+from distinv.runtime.data_dir.storage_file import describe_plugin
 from distinv.runtime.maintenance.replay_failure import reporting_crashes
 from distinv.runtime.maintenance.stores import read_with
 from distinv.runtime.snapshots import STORE_FILE
@@ -74,6 +75,15 @@ def read_backlog(data_dir: Path, known: StoreState | None = None) -> UnappliedEn
     # is read in any case, because a power failure can leave an earlier mark.
     if is_running and state.index >= applied:
         return UnappliedEntries()
+
+    if plugin := describe_plugin(data_dir):
+        unread = f"the log is in {plugin}, which only its server can read"
+        if is_running:
+            raise StorageError(f"{data_dir}: the store is not up to date, and {unread}. Try again")
+        is_behind = state.index < applied
+        loss = "are omitted" if is_behind else "may be omitted after a power failure"
+        warning = f"{unread}. The latest commands {loss}; start the server to include them"
+        return UnappliedEntries(warning=warning, is_cut_short=is_behind)
 
     tail = read_tail(data_dir / "journal", state.position)
     marked = _count_marked(tail, state, mark)

@@ -27,6 +27,7 @@ from distinv.inventory.database.file import sync_directory
 from distinv.runtime.data_dir.applied_file import applied_index
 from distinv.runtime.data_dir.keyring_file import KEYRING_FILE
 from distinv.runtime.data_dir.own_files import BACKUPS_DISK, JOURNAL, foreign_paths
+from distinv.runtime.data_dir.storage_file import describe_plugin
 from distinv.runtime.maintenance.copies import copy_at_rest
 from distinv.runtime.maintenance.new_cluster import create_data_dir, not_mounted, resolved
 from distinv.runtime.maintenance.ownership import give, inherit_owner, keep_owner
@@ -213,6 +214,11 @@ def _tail_after(data_dir: Path, position: Position) -> Tail:
 
     Raises StorageError if any of them may be lost. Damage to earlier entries does not matter.
     """
+    if plugin := describe_plugin(data_dir):
+        raise StorageError(
+            f"{data_dir} keeps its log in {plugin}, which this command cannot read. "
+            f"{_advice(data_dir)}"
+        )
     if not (data_dir / JOURNAL).is_dir():
         raise StorageError(f"{data_dir} has a store but no journal. {_advice(data_dir)}")
     tail = read_tail(data_dir / JOURNAL, position)
@@ -257,7 +263,7 @@ def _advice(data_dir: Path) -> str:
     return (
         f"As a last resort, save the store with `distinv backup FILE --data {data_dir}` and "
         "restore it into another directory with `distinv restore FILE --data ANOTHER`. The "
-        "latest commands, which were only in the journal, will be lost"
+        "latest commands, which were only in the log, will be lost"
     )
 
 

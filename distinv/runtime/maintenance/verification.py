@@ -19,6 +19,7 @@ from distinv.inventory.database.schema import NewerSchema, check_copy
 from distinv.inventory.ledger.ledger_blocks import LedgerReader
 from distinv.plugins.manager import Plugins
 from distinv.runtime.data_dir.applied_file import applied_index
+from distinv.runtime.data_dir.storage_file import describe_plugin
 from distinv.runtime.maintenance.backlog import UnappliedEntries, read_backlog
 from distinv.runtime.maintenance.copies import copy_in_use
 from distinv.runtime.maintenance.stores import (
@@ -115,7 +116,7 @@ def _verified_with(backlog: UnappliedEntries, store: Path) -> Verified:
 def _with_journal(found: Verified, data_dir: Path) -> Verified:
     """Add the result of checking the journal. A storage plugin may have none."""
     directory = data_dir / "journal"
-    if not directory.is_dir():
+    if not directory.is_dir() or describe_plugin(data_dir):
         return found
     report("checking the journal")
     try:
