@@ -18,5 +18,6 @@ def decode(output: str) -> str:
         for half in 0, 1:
             pixels += bytes(_HALVES[char][half] for char in row for _ in range(_PIXELS)) * _PIXELS
     image = memoryview(pixels).cast("B", (2 * _PIXELS * len(rows), _PIXELS * len(rows[0])))
-    (code,) = zxingcpp.read_barcodes(image)
+    # Otherwise, a few codes also pass for a barcode of another format.
+    (code,) = zxingcpp.read_barcodes(image, formats=zxingcpp.BarcodeFormat.QRCode)
     return code.text
