@@ -5,6 +5,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
+from support.node_js import needs_node
 
 pytestmark = pytest.mark.slow
 
@@ -19,20 +20,21 @@ def run(folder: Path, *command: str | Path) -> list[str]:
     return (ran.stdout + ran.stderr).splitlines()
 
 
+@needs_node
 @pytest.mark.skipif(not FOR_TYPESCRIPT, reason="openapi-typescript is not installed")
-def test_typescript_client_compiles_and_completes_a_checkout(url: str, tmp_path: Path) -> None:
+def test_typescript_client_type_checks_and_completes_a_checkout(url: str, tmp_path: Path) -> None:
     for name in "checkout.ts", "package.json", "tsconfig.json":
         shutil.copy(CLIENTS / "typescript" / name, tmp_path)
     (tmp_path / "node_modules").symlink_to(Path(FOR_TYPESCRIPT).parents[1])
     run(tmp_path, FOR_TYPESCRIPT, f"{url}/openapi.json", "-o", "distinv.d.ts")
     run(tmp_path, "node_modules/.bin/tsc", "--strict")
-    assert run(tmp_path, "node", "dist/checkout.js", url, "order-7") == [
+    assert run(tmp_path, "node", "checkout.ts", url, "order-7") == [
         "not in the catalog: FORK, KNIFE",
         "only 1 of 3 PLATE available",
         "shipped 2 MUG",
         "shipped 1 PLATE",
     ]
-    again = run(tmp_path, "node", "dist/checkout.js", url, "order-7")
+    again = run(tmp_path, "node", "checkout.ts", url, "order-7")
     assert again == ["shipped 2 MUG", "shipped 1 PLATE"]
 
 

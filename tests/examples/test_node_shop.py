@@ -2,7 +2,6 @@
 
 import json
 import os
-import shutil
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
@@ -11,6 +10,7 @@ from pathlib import Path
 
 import httpx
 import pytest
+from support.node_js import needs_node
 from support.polling import eventually_blocking
 
 SHOP = Path(__file__).parents[2] / "examples" / "node_shop"
@@ -72,7 +72,7 @@ console.log(JSON.stringify(seen))
 
 
 @pytest.mark.slow
-@pytest.mark.skipif(not shutil.which("node"), reason="node is not installed")
+@needs_node
 def test_node_reconciler_sends_a_window_of_requests_and_finishes_parcels_first(tmp_path):
     command = ["node", "--input-type=module", "-e", RECONCILE_WITH_FAKE_FETCH, SHOP.as_uri()]
     under_way = json.loads(subprocess.check_output(command, cwd=tmp_path))
@@ -81,7 +81,7 @@ def test_node_reconciler_sends_a_window_of_requests_and_finishes_parcels_first(t
 
 
 @pytest.mark.slow
-@pytest.mark.skipif(not shutil.which("node"), reason="node is not installed")
+@needs_node
 @pytest.mark.parametrize("server_count", [3])
 def test_node_shop_survives_killed_workers_and_a_race_for_the_last_unit(url, tmp_path):
     with client_of(url) as web, ThreadPoolExecutor(8) as customers:
