@@ -10,9 +10,9 @@ from tempfile import TemporaryDirectory
 import nox
 
 ROOT = Path(__file__).parent
-PYTHONS = nox.project.python_versions(nox.project.load_toml(ROOT / "pyproject.toml"))
 FOR_TESTS = ("-e", ".[test]", "pip")  # A test installs a plugin, and uv's environments lack pip.
-DATA_LIBRARIES = ("pandas", "polars", "cattrs", "orjson")  # Only slow tests need them.
+DATA_LIBRARIES = ("pandas>=3.1.2", "polars>=2.2", "cattrs>=26.2.1", "orjson>=3.13")
+"""Only slow tests need these."""
 COVERING_TESTS = (
     *("core", "wire", "transcripts", "election", "multicast"),
     *("inventory", "operations", "undoing"),
@@ -29,7 +29,6 @@ FULL_SEEDS = 200
 nox.options.default_venv_backend = "uv|venv"
 nox.options.reuse_venv = "yes"
 nox.options.stop_on_first_error = True
-nox.options.error_on_missing_interpreters = True
 
 
 @nox.session(tags=["full"])
@@ -95,27 +94,10 @@ def simulate_more(session: nox.Session) -> None:
     _simulate(session, FULL_SEEDS)
 
 
-@nox.session(python=PYTHONS[0], default=False, tags=["full"])
-def oldest(session: nox.Session) -> None:
-    """Run the default suite on the oldest Python, with the oldest dependencies."""
-    # `create_tmp` would move TMPDIR into the checkout, where other users cannot write.
-    constraints = session.cache_dir / "oldest.txt"
-    constraints.write_text(_output(sys.executable, "tools/lower_bounds.py", "pyproject.toml"))
-    session.install("--constraint", str(constraints), *FOR_TESTS)
-    session.run("python", "-m", "pytest", "-n", "auto", *session.posargs)
-
-
-@nox.session(python=PYTHONS[-1], default=False, tags=["full"])
-def newest(session: nox.Session) -> None:
-    """Run the default suite on the newest Python, which is downloaded unless it is on the PATH."""
-    session.install(*FOR_TESTS)
-    session.run("python", "-m", "pytest", "-n", "auto", *session.posargs)
-
-
 @nox.session(default=False)
 def affected(session: nox.Session) -> None:
     """Run the quick and costly tests that execute code which has changed since their last run."""
-    session.install(*FOR_TESTS, "pytest-testmon>=2.2")
+    session.install(*FOR_TESTS, "pytest-testmon>=2.4.2")
     # With the commit's sample, each commit would bring cases that testmon has not seen.
     options = ["--testmon-forceselect", "--costly", "--sample=affected", "-n", "auto"]
     no_tests = 5
@@ -125,7 +107,7 @@ def affected(session: nox.Session) -> None:
 @nox.session(default=False)
 def mutate(session: nox.Session) -> None:
     """Print the mutants of the core and the stock rules that survive the quick tests."""
-    session.install(*FOR_TESTS, "mutmut==3.10.0", "coverage>=7.9")  # Its operators are not public.
+    session.install(*FOR_TESTS, "mutmut==3.10.0")  # Its operators are not public.
     session.run("pytest", "tests/test_mutation_runner.py")  # The other stages have no mutmut.
     session.run("python", "tools/mutate.py", *session.posargs)
 

@@ -17,13 +17,16 @@ jobs:
     timeout-minutes: 150
     # As root on Debian, .ci/run installs the programs that the slow tests need.
     container:
-      image: python:3.11-bookworm
+      image: python:3.15-bookworm
       options: --init  # Collects the exited children of killed test processes.
     steps:
       - uses: actions/checkout@v4
         with:
           fetch-depth: 0  # tests/releases takes the earlier releases from the history.
           persist-credentials: false
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 26
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - if: github.event_name == 'push' || github.event_name == 'pull_request'
         run: .ci/run
@@ -33,10 +36,6 @@ jobs:
   readme:
     runs-on: ubuntu-latest
     timeout-minutes: 30
-    strategy:
-      fail-fast: false
-      matrix:
-        python: ["3.15"]
     steps:
       - uses: actions/checkout@v4
         with:
@@ -44,5 +43,5 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v5
         with:
-          python-version: ${{ matrix.python }}
-      - run: PYTHON=python .ci/run readme
+          python-version-file: .python-version
+      - run: .ci/run readme

@@ -1,7 +1,6 @@
 """Tests of the README's two commands and its example."""
 
 import os
-import re
 import socket
 import stat
 import subprocess
@@ -80,11 +79,22 @@ def test_ci_reads_its_commands_from_the_readme() -> None:
     assert asked.stdout == commands(TEXT)["test"] + "\n"
 
 
-def test_workflow_runs_the_commands_on_every_supported_python() -> None:
-    classified = re.findall(r"Python :: (3\.\d+)", (ROOT / "pyproject.toml").read_text("utf-8"))
-    workflow = (ROOT / ".github/workflows/ci.yml").read_text("utf-8")
-    assert re.findall(r'"(3\.\d+)"', workflow) == classified
-    assert f"Python {classified[0]} or later (tested up to {classified[-1]})" in TEXT
+@pytest.mark.parametrize(
+    ("file", "text"),
+    [
+        ("pyproject.toml", 'requires-python = ">={}"'),
+        ("README.md", "Python {} or later"),
+        ("docs/index.md", "Python {} or later"),
+        ("docs/start/quickstart.md", "Python {} or later"),
+        ("docs/extend/contributing.md", "Python {} or later"),
+        (".ci/run", "Python {} or later"),
+        (".github/workflows/ci.yml", "image: python:{}-"),
+        ("examples/deploy/Containerfile", "FROM python:{}-"),
+    ],
+)
+def test_files_name_the_same_python_version(file: str, text: str) -> None:
+    version = (ROOT / ".python-version").read_text("utf-8").strip()
+    assert text.format(version) in (ROOT / file).read_text("utf-8")
 
 
 def test_ci_script_is_executable() -> None:

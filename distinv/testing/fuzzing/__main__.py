@@ -111,7 +111,8 @@ def _guided(parser: argparse.ArgumentParser, options: argparse.Namespace) -> int
     try:
         atheris = import_module("atheris")
     except ImportError:
-        print("atheris is not installed: pip install 'distinv[fuzz]'", file=sys.stderr)
+        install = "pip install --ignore-requires-python 'distinv[fuzz]'"
+        print(f"atheris is not installed. With Python 3.14, run: {install}", file=sys.stderr)
         return 2
     for name in [name for name in sys.modules if name.split(".")[0] == "distinv"]:
         del sys.modules[name]
