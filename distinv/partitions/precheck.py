@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping
 from functools import partial
+from itertools import batched
 
 from attrs import evolve
 from msgspec.structs import replace
@@ -50,8 +51,8 @@ async def _read_levels(
 ) -> dict[LevelKey, Level]:
     """Read levels, in as many queries as the limit requires. Raises UnknownLocation."""
     levels: dict[LevelKey, Level] = {}
-    for start in range(0, len(keys), LIMITS.lines_per_command):
-        prepared = query_builders.levels(keys[start : start + LIMITS.lines_per_command])
+    for part in batched(keys, LIMITS.lines_per_command):
+        prepared = query_builders.levels(part)
         for level in await requests.query(number, prepared):
             levels[level.sku, level.location] = level
     return levels

@@ -18,7 +18,7 @@ fails, 2 for a usage error.
 import argparse
 import sys
 from collections.abc import Sequence
-from itertools import islice
+from itertools import batched, islice
 from random import Random
 
 import anyio
@@ -36,7 +36,7 @@ from stage import (
     run_servers,
     show,
 )
-from trading import batches, open_shop, trading
+from trading import open_shop, trading
 
 from distinv import InventoryClient, Level
 from distinv.model import Change, ChangeLine, Count, Receipt
@@ -192,7 +192,7 @@ async def count_all(
     servers: ServerProcesses, manager: InventoryClient, shelves: Shelves, copy: Copy, log: Log
 ) -> tuple[Count, Receipt]:
     """Open, count and apply the stocktake, disconnecting the watcher halfway through."""
-    parts = list(batches(shelves.units, SHELF))
+    parts = list(batched(shelves.units, SHELF))
     count = await manager.open_count(reference=STOCKTAKE)
     async with servers.client("copy") as inventory, anyio.create_task_group() as group:
         await copy.read(inventory)

@@ -4,14 +4,13 @@ from collections.abc import (
     AsyncIterator,
     Awaitable,
     Callable,
-    Iterable,
     Iterator,
     Mapping,
     Sequence,
 )
 from contextlib import asynccontextmanager
 from functools import partial
-from itertools import count, islice
+from itertools import batched, count
 from random import Random
 
 import anyio
@@ -32,18 +31,12 @@ async def open_shop(
 ) -> None:
     """Create all items and receive the opening stock, using a few large commands."""
     most = Limits().lines_per_command
-    for skus in batches(names, most // 10):
+    for skus in batched(names, most // 10):
         items = [calls.put_item(sku, name=names[sku]) for sku in skus]
         await settle(inventory, partial(inventory.execute, items))
-    for skus in batches(opening, most):
+    for skus in batched(opening, most):
         lines = {sku: opening[sku] for sku in skus}
         await settle(inventory, partial(inventory.receive, lines, reference=OPENING))
-
-
-def batches(skus: Iterable[str], size: int) -> Iterator[list[str]]:
-    rest = iter(skus)
-    while batch := list(islice(rest, size)):
-        yield batch
 
 
 def orders_of(till: int, skus: Sequence[str]) -> Iterator[Movement]:

@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 from functools import cache, partial
+from itertools import batched
 from typing import Any
 
 from msgspec.structs import replace
@@ -84,8 +85,8 @@ async def _former_measures(
 ) -> list[Measure | None]:
     """Return an element for each key."""
     measures: list[Measure | None] = []
-    for start in range(0, len(keys), paging.PAGE_ROWS):
-        query = FormerUnitsQuery(tuple(keys[start : start + paging.PAGE_ROWS]))
+    for part in batched(keys, paging.PAGE_ROWS):
+        query = FormerUnitsQuery(part)
         measures += await backend.query(
             PreparedQuery(query, lambda answer: answer.measures, {"timeout": timeout})
         )

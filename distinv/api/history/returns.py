@@ -7,6 +7,7 @@ does the undo of a reversal. The newest such record therefore has the answer.
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from functools import partial
+from itertools import batched
 
 from distinv.api.backend import WINDOW, Backend
 from distinv.api.history.commands import PastEffect
@@ -25,8 +26,8 @@ async def returned_so_far(
     entries = await search_each(backend, searches, "reverse")
     seqs = sorted({entry.seq for entry in entries}, reverse=True)
     read = partial(_last_reversal_in, sale_seq=sale_seq)
-    for start in range(0, len(seqs), WINDOW):
-        for reversal in await backend.run_each(read, seqs[start : start + WINDOW]):
+    for window in batched(seqs, WINDOW):
+        for reversal in await backend.run_each(read, window):
             if reversal is not None:
                 return Counter(sold if reversal.completes_reversal else reversal.reversed_so_far)
     return Counter()

@@ -7,6 +7,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from functools import partial
+from itertools import batched
 from operator import attrgetter
 from typing import Any
 
@@ -71,8 +72,7 @@ class Units:
                 self._items[key] = item
             elif key.seq != _NOW:
                 changed.append(key)
-        for start in range(0, len(changed), paging.PAGE_ROWS):
-            part = tuple(changed[start : start + paging.PAGE_ROWS])
+        for part in batched(changed, paging.PAGE_ROWS):
             query = PreparedQuery(FormerUnitsQuery(part), attrgetter("measures"), self._options)
             for key, former in zip(part, await cluster.query(query), strict=True):
                 if former:

@@ -9,6 +9,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from functools import partial
+from itertools import batched
 
 from distinv._util.messages import Message
 from distinv.api import query_builders
@@ -81,8 +82,7 @@ async def _stock_at(cluster: Backend, time_us: int) -> dict[LevelKey, int]:
 
 async def _has_changed(backend: Backend, rows: Sequence[ImportRow]) -> bool:
     """Return whether the present stock differs from one of these figures."""
-    for start in range(0, len(rows), LIMITS.lines_per_command):
-        part = rows[start : start + LIMITS.lines_per_command]
+    for part in batched(rows, LIMITS.lines_per_command):
         figures = {key_of(row): row.quantity for row in part}
         for level in await backend.query(query_builders.level_rows(list(figures))):
             if level.on_hand != figures[level.sku, level.location]:

@@ -9,6 +9,7 @@ sample of levels is read instead, which still finds a stock list. Archived overw
 
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
+from itertools import batched
 from math import ceil, inf
 from typing import NamedTuple
 
@@ -180,9 +181,9 @@ class EarlierLists:
         Later rows are right without a count, so a credential that cannot record it goes on.
         """
         levels = list(filter(self._may_count, self.counts))
-        for start in range(0, len(levels), _COUNTS_PER_COMMAND):
+        for part in batched(levels, _COUNTS_PER_COMMAND):
             operations = []
-            for sku, location in levels[start : start + _COUNTS_PER_COMMAND]:
+            for sku, location in part:
                 about = Metadata(COUNT, occurred=self.counts[sku, location].time_us)
                 quantity = self._figures[sku, location]
                 operations.append(SetOnHand(sku, quantity, location, force=True, about=about))

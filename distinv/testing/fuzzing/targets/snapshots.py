@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterable
 from contextlib import closing, suppress
 from functools import cache, partial
 from hashlib import blake2b
+from itertools import batched
 from pathlib import Path
 from random import Random
 from typing import Any
@@ -118,8 +119,8 @@ def _work(machine: StateMachine) -> None:
             [each for each in encoded if not is_premature(each, machine)], 1
         )
     ]
-    for first in range(0, len(commands), 10):
-        _apply(machine, EntryKind.COMMANDS, encode_batch([*commands[first : first + 10]]))
+    for batch in batched(commands, 10):
+        _apply(machine, EntryKind.COMMANDS, encode_batch(list(batch)))
     for ask in sample_queries():
         machine.query(ask.encode())
 
