@@ -155,7 +155,7 @@ class _Proxy:
     """A plugin with some methods replaced. The plugin itself is unchanged, and may be immutable."""
 
     def __init__(self, plugin: object, replacements: dict[str, Callable[..., object]]) -> None:
-        # From Python 3.12 on, `isinstance` looks for a protocol's methods without `getattr`.
+        # `isinstance` looks for a protocol's methods without `getattr`.
         self.__dict__ = {name: inspect.getattr_static(plugin, name, None) for name in dir(plugin)}
         self._parts = plugin, replacements
 

@@ -222,7 +222,7 @@ def last_trusted_record(directory: Path) -> Record | None:
 
 
 def _is_missing(store: Path) -> bool:
-    """Tell a missing file from a read error, which `Path.exists` hides since Python 3.14."""
+    """Tell a missing file from a read error, which `Path.exists` hides."""
     try:
         store.stat()
     except FileNotFoundError, NotADirectoryError:

@@ -10,7 +10,6 @@ Invariants:
    SQLite's mutexes would stay locked.
 3. The thread keeps a dropped store, and with it the file's lock, only until `wait_for_checkpoints`
    returns.
-4. No thread is still starting when the interpreter shuts down. Early releases of Python 3.11 crash.
 """
 
 import _thread
@@ -31,16 +30,11 @@ _RETRY_S = 0.2
 _working = RLock()
 """Held during every attempt at a checkpoint (invariants 2 and 3)."""
 _is_exiting = False
-_starting: set[Event] = set()
-"""An event for each thread that has not run yet, which the thread sets (invariant 4)."""
-_START_S = 2.0
-"""Time to wait for such a thread at exit. Ctrl-C may have prevented its start."""
 
 if hasattr(os, "register_at_fork"):
     os.register_at_fork(
         before=_working.acquire, after_in_parent=_working.release, after_in_child=_working.release
     )
-    os.register_at_fork(after_in_child=_starting.clear)
 
 
 @atexit.register
@@ -48,8 +42,6 @@ def _end_checkpoints() -> None:
     """Leave the rest to SQLite, which checkpoints when the interpreter closes the connection."""
     global _is_exiting
     _is_exiting = True
-    for started in _starting.copy():
-        started.wait(_START_S)
     wait_for_checkpoints()
 
 
@@ -71,23 +63,18 @@ class DelayedCheckpoints:
         """Arrange a checkpoint, unless one is pending. The caller must hold the store's lock."""
         if self._is_scheduled or _is_exiting:
             return
-        started = Event()
-        _starting.add(started)
         try:
             # `Thread.start` would wait for the thread, which delays a sale, and is not safe from
             # Ctrl-C. Under gevent and eventlet, this starts a greenlet, to match the store's lock.
-            _thread.start_new_thread(self._run, (started,))
+            _thread.start_new_thread(self._run, ())
         except RuntimeError:  # The system cannot create a thread. The next commit tries again.
-            _starting.discard(started)
             return
         self._is_scheduled = True
 
     def stop(self) -> None:
         self._stopped.set()
 
-    def _run(self, started: Event) -> None:
-        started.set()
-        _starting.discard(started)
+    def _run(self) -> None:
         delay_s = DELAY_S
         while not self._stopped.wait(delay_s) and not _is_exiting:
             with _working:

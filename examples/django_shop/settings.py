@@ -4,8 +4,6 @@ import os
 from datetime import UTC, datetime
 from pathlib import Path
 
-import django
-
 DATA_DIR = Path(os.environ.get("SHOP_DATA", "."))
 PAYMENTS_FILE = DATA_DIR / "payments.sqlite3"
 
@@ -30,11 +28,9 @@ else:
     database = {
         "ENGINE": "django.db.backends.sqlite3",
         "NAME": DATA_DIR / "shop.sqlite3",
-        "OPTIONS": {"timeout": 25},
+        # In another mode, a request that has already read something fails instead of waiting.
+        "OPTIONS": {"timeout": 25, "transaction_mode": "IMMEDIATE"},
     }
-    if django.VERSION >= (5, 1):
-        # Otherwise, a request that has read anything, such as its user, fails instead of waiting.
-        database["OPTIONS"]["transaction_mode"] = "IMMEDIATE"
 DATABASES = {"default": {**database, "ATOMIC_REQUESTS": True}}
 
 ALLOWED_HOSTS = ["localhost", "127.0.0.1"]

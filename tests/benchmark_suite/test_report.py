@@ -28,7 +28,7 @@ def sample_results() -> dict[str, Any]:
     """Return sample results for the gap benchmark and one curve."""
     names = ("per_s", "p50_ms", "p99_ms", "servers_us")
     rounds = [Round(Failover(gap_ms, 20), Failover(2 * gap_ms, 20)) for gap_ms in (150, 900, 160)]
-    machine = {"cores": 2, "cpu": "a processor", "python": "3.11", "system": "Linux"}
+    machine = {"cores": 2, "cpu": "a processor", "python": "3.15", "system": "Linux"}
     run = {
         "date": "2026-01-01",
         "commit": "abc1234",

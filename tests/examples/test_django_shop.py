@@ -376,7 +376,6 @@ def test_payment_for_an_order_without_stock_survives_crashes(store, action):
     fail_after("commit", partial(post, action))
 
 
-@pytest.mark.skipif(django.VERSION < (5, 1), reason="needs transaction_mode")
 def test_sqlite_request_takes_the_lock_before_it_reads(store):
     """SQLite does not wait for the write lock on behalf of a transaction that has already read."""
     pay()

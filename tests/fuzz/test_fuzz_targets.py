@@ -7,7 +7,6 @@ from collections import Counter
 from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
-from types import UnionType
 from typing import Any, Union, get_args, get_origin, get_type_hints
 
 import pytest
@@ -164,7 +163,7 @@ def values(owner: type, name: str, hint: Any) -> st.SearchStrategy[Any]:
     if hint in FIELDS:
         return FIELDS[hint]
     arguments = get_args(hint)
-    if get_origin(hint) in (Union, UnionType):
+    if get_origin(hint) is Union:
         (inner,) = (each for each in arguments if each is not type(None))
         return st.none() | values(owner, name, inner)
     if get_origin(hint) is tuple:

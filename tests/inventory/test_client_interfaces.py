@@ -80,7 +80,7 @@ def test_only_the_async_client_has_async_methods(face: type) -> None:
 
 @pytest.mark.parametrize("face", [*CLASSES.values(), distinv.sync.PartitionedClient])
 def test_unwrapping_a_method_preserves_whether_it_is_async(face: type) -> None:
-    """FastAPI, and `Mock(spec=...)` in Python 3.13, unwrap a method before inspecting it."""
+    """FastAPI and `Mock(spec=...)` unwrap a method before inspecting it."""
     for name, method in inspect.getmembers(face, inspect.isfunction):
         is_async = inspect.iscoroutinefunction(method)
         assert inspect.iscoroutinefunction(inspect.unwrap(method)) == is_async, name

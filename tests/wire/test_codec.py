@@ -1,7 +1,6 @@
 """Tests that every message round-trips, and that out-of-range fields are rejected."""
 
 from random import Random
-from types import UnionType
 from typing import Any, Union, get_args, get_origin, get_type_hints
 
 import msgspec
@@ -50,7 +49,7 @@ def example(hint: Any, name: str = "", **given: Any) -> Any:
         return NO_HASH if name in ("hash", "digest") else b"bytes"
     if hint in (int, str, bool):
         return {int: 5, str: "text", bool: True}[hint]
-    if get_origin(hint) in (Union, UnionType):
+    if get_origin(hint) is Union:
         return example(arguments[0])
     if get_origin(hint) is tuple:
         items = arguments[:1] if arguments[1:] == (...,) else arguments

@@ -56,7 +56,7 @@ def resolved(data_dir: Path) -> Path:
     """
     try:
         data_dir.stat()
-    except OSError as error:  # Since Python 3.13, `Path.resolve` does not report a loop.
+    except OSError as error:  # `Path.resolve` does not report a loop.
         if error.errno == errno.ELOOP:
             raise ConfigError(f"{data_dir} is a symbolic link loop") from None
     data_dir = Path(real_path(data_dir))

@@ -136,5 +136,5 @@ def test_count_reports_invalid_arguments(
 def test_count_lists_its_subcommands_for_an_unknown_one(shop: CommandLine) -> None:
     ran = shop("count", "close")
     assert ran.status == 2
-    message = ran.err.splitlines()[-1].replace("'", "")  # Only some Pythons quote the choices.
-    assert "invalid choice: close (choose from open, record" in message
+    message = ran.err.splitlines()[-1]
+    assert "invalid choice: 'close' (choose from 'open', 'record'" in message

@@ -1,4 +1,4 @@
-"""The store's SQL avoids features that some supported Python or SQLite versions lack."""
+"""The store's SQL avoids features that some supported SQLite versions lack."""
 
 import ast
 import re
@@ -11,7 +11,6 @@ import distinv
 from distinv.errors import StorageError
 from distinv.inventory.apply.machine import StateMachine
 
-_NUMBERED = re.compile(r"\?\d")
 _NEWER = re.compile(
     r"\b(sqlite_schema|RETURNING|STRICT|MATERIALIZED|DROP COLUMN|(FULL|RIGHT) JOIN|iif\(|"
     r"UPDATE \w+ SET [^;]* FROM|IS (NOT )?DISTINCT FROM|NULLS (FIRST|LAST)|unixepoch\()|->>"
@@ -29,15 +28,6 @@ def texts() -> list[tuple[str, str]]:
         for node in ast.walk(ast.parse(path.read_text("utf-8")))
         if isinstance(node, ast.Constant) and isinstance(node.value, str)
     ]
-
-
-@pytest.mark.slow
-def test_sql_has_no_numbered_placeholders() -> None:
-    """Python 3.12.0 to 3.12.3 treat `?2` as a named placeholder and warn if given a tuple.
-
-    The warning is issued for every value of every row, which makes a flush seven times slower.
-    """
-    assert [source for source, text in texts() if _NUMBERED.search(text)] == []
 
 
 @pytest.mark.slow

@@ -30,7 +30,6 @@ def threads(monkeypatch):
             functions.append(partial(function, *arguments))
 
     monkeypatch.setattr(checkpoints, "_thread", Threads)
-    monkeypatch.setattr(checkpoints, "_starting", set())
     monkeypatch.setattr(checkpoints, "DELAY_S", 0)
     monkeypatch.setattr(checkpoints, "_RETRY_S", 0)
     return functions
@@ -187,16 +186,6 @@ def test_exit_waits_for_a_checkpoint_and_allows_no_other(path, threads, monkeypa
         store.put_item("MUG")
         assert not threads
         assert ends == ["checkpoint", "action"]
-
-
-def test_exit_waits_until_a_new_thread_runs(path, threads, monkeypatch):
-    monkeypatch.setattr(checkpoints, "_is_exiting", False)
-    InventoryStore(path).close()
-    (started,) = checkpoints._starting
-    monkeypatch.setattr(started, "wait", lambda timeout: threads.pop()())
-    checkpoints._end_checkpoints()
-    assert started.is_set()
-    assert not checkpoints._starting
 
 
 def test_store_dropped_during_a_checkpoint_can_be_opened(path, threads, monkeypatch):

@@ -151,7 +151,6 @@ def test_read_error_does_not_pass_for_a_missing_store(tmp_path, monkeypatch):
     Log(calls.put_item("MUG")).store(tmp_path / STORE_FILE)
     kept = UncomparedStore(tmp_path)
     with monkeypatch.context() as patch:
-        patch.setattr(Path, "exists", os.path.exists)  # As in Python 3.14.
         patch.setattr(os, "stat", Mock(side_effect=OSError(errno.EIO, "Input/output error")))
         kept.read()
     assert not kept.is_read

@@ -8,7 +8,6 @@ one message need not be consistent with each other.
 from collections.abc import Callable, Sequence
 from functools import cache
 from random import Random
-from types import UnionType
 from typing import Any, Union, get_args, get_origin, get_type_hints
 
 from attrs import define, field
@@ -135,7 +134,7 @@ def _generator_for(hint: Any) -> Callable[[MessageGenerator], Any]:
     if hint in _GENERATORS:
         return _GENERATORS[hint]
     arguments = get_args(hint)
-    if get_origin(hint) in (Union, UnionType):
+    if get_origin(hint) is Union:
         (inner,) = (each for each in arguments if each is not type(None))
         generate = _generator_for(inner)
         return lambda generator: generate(generator) if generator.flag() else None

@@ -13,7 +13,6 @@ clients      The same kind of route is added in the clients' namespace.
 loss         The bridge drops packets at random, and queues the rest on slow ports.
 """
 
-import ctypes
 import os
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -35,8 +34,6 @@ _CLIENTS = 250
 """Last octet of the clients' address. Servers are numbered from 1."""
 _SLOW_PORT = ("tbf", "rate", "2mbit", "burst", "2kb", "latency", "20ms")
 """A queue that delays packets for up to 20 ms. More kernels have `tbf` than `netem`."""
-_NEW_NETWORK = 0x40000000
-"""CLONE_NEWNET from sched.h."""
 
 
 class Namespaces:
@@ -87,11 +84,11 @@ class Namespaces:
         """
         with open("/proc/thread-self/ns/net", "rb") as home:
             with Path("/run/netns", self._clients).open("rb") as clients:
-                _enter(clients.fileno())
+                os.setns(clients, os.CLONE_NEWNET)
             try:
                 yield
             finally:
-                _enter(home.fileno())
+                os.setns(home, os.CLONE_NEWNET)
 
     # --- setup ----------------------------------------------------------------------------------
 
@@ -212,13 +209,3 @@ class Namespaces:
 
 def _hardware(number: int) -> str:
     return f"02:00:00:00:00:{number:02x}"
-
-
-def _enter(namespace: int) -> None:
-    if hasattr(os, "setns"):  # Python 3.12 and later
-        os.setns(namespace, _NEW_NETWORK)
-        return
-    library = ctypes.CDLL(None, use_errno=True)
-    if library.setns(namespace, _NEW_NETWORK) != 0:
-        number = ctypes.get_errno()
-        raise NotPermitted(f"setns: {os.strerror(number)}")
