@@ -28,11 +28,10 @@ from distinv import (
     new_key,
     sync,
 )
-from distinv._util.paths import expand_home
+from distinv._util.paths import config_folder, expand_home, state_folder
 from distinv._util.settings import checked_flag, checked_safeguard
 from distinv.cli.main import make_parser
 from distinv.client.availability import ConnectionProblems
-from distinv.files.reviewing.saved_layouts import config_folder
 from distinv.runtime.verification import verify
 from distinv.testing import MemoryCluster
 from distinv.web import make_app
@@ -209,6 +208,16 @@ def test_tilde_in_the_environment_is_the_home_directory(
     assert server()._plan.key_file == home / "shop.key"
     assert client()._key == (home / "shop.key").read_bytes()
     assert config_folder() == home / "settings" / "distinv"
+
+
+@pytest.mark.parametrize("value", ["", ".", "settings", "../settings"])
+def test_relative_xdg_folders_are_ignored(
+    home: Path, monkeypatch: pytest.MonkeyPatch, value: str
+) -> None:
+    monkeypatch.setenv("XDG_CONFIG_HOME", value)
+    monkeypatch.setenv("XDG_STATE_HOME", value)
+    assert config_folder() == home / ".config" / "distinv"
+    assert state_folder() == home / ".local" / "state" / "distinv"
 
 
 def test_data_dir_is_in_the_home_directory_unless_a_folder_named_tilde_has_the_data(

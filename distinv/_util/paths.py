@@ -38,7 +38,18 @@ def expand_home(path: str) -> str:
 
 def state_folder() -> Path:
     """Return the user's folder for distinv's records and default backups. It may not exist yet."""
-    base = os.environ.get("XDG_STATE_HOME") or os.path.expanduser("~/.local/state")
+    return _xdg_folder("XDG_STATE_HOME", default="~/.local/state")
+
+
+def config_folder() -> Path:
+    """Return the user's folder of distinv settings, which may not exist yet."""
+    return _xdg_folder("XDG_CONFIG_HOME", default="~/.config")
+
+
+def _xdg_folder(variable: str, *, default: str) -> Path:
+    base = os.path.expanduser(os.environ.get(variable, ""))
+    if not os.path.isabs(base):  # The XDG specification says to ignore a relative path.
+        base = os.path.expanduser(default)
     return Path(base, "distinv")
 
 

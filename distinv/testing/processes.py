@@ -558,7 +558,8 @@ def _environment() -> dict[str, str]:
         for name, value in os.environ.items()
         if name not in (KEY_VARIABLE, SERVERS_VARIABLE, "DISTINV_CLUSTER")
     }
-    env["XDG_STATE_HOME"] = os.devnull  # A test cluster leaves no record of its data.
+    # A test cluster leaves no record of its data. On Windows, `os.devnull` is a relative path.
+    env["XDG_STATE_HOME"] = os.path.abspath(os.devnull)
     package = str(Path(distinv.__file__).parents[1])
     env["PYTHONPATH"] = os.pathsep.join(filter(None, (package, env.get("PYTHONPATH", ""))))
     return env

@@ -8,8 +8,8 @@ import tomllib
 import msgspec
 
 from distinv import InventoryStore
+from distinv._util.paths import config_folder
 from distinv.credentials.claims import Claims
-from distinv.files.reviewing.saved_layouts import config_folder
 from distinv.inventory.database import opening
 from distinv.inventory.database.contents import StoreState
 from distinv.inventory.ledger.landmark_index import LANDMARK_KINDS, landmark_text

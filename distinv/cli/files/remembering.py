@@ -13,6 +13,7 @@ from urllib.parse import quote
 
 from attrs import evolve, frozen
 
+from distinv._util.paths import config_folder
 from distinv.cli.migrations.remembered import (
     GUESSED_FROM_CELLS,
     load_old_mappings,
@@ -26,7 +27,6 @@ from distinv.files.reading.cell_formats import folded
 from distinv.files.reading.import_rows import ImportKind
 from distinv.files.reviewing.comparing import carried_over, lost_columns, roles_in
 from distinv.files.reviewing.review import combined, draft_of
-from distinv.files.reviewing.saved_layouts import config_folder
 from distinv.layout import IGNORE, Layout
 from distinv.model import Question
 

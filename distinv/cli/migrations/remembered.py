@@ -8,8 +8,8 @@ from pathlib import Path
 
 import msgspec
 
+from distinv._util.paths import config_folder
 from distinv.errors import InvalidRequest
-from distinv.files.reviewing.saved_layouts import config_folder
 from distinv.layout import IGNORE, Layout
 from distinv.model import Question
 
