@@ -43,7 +43,7 @@ def serving(prefix: list[str], transport: str, *options: str) -> Iterator[None]:
     with TemporaryDirectory() as folder:
         command = [*prefix, sys.executable, "-m", "distinv", "serve", "--cluster", "shop"]
         command += ["--insecure", "--servers", OFFICE, "--transport", transport, "--data", folder]
-        command += ["--until-stdin-closes", "--log-level", "warning", *options]
+        command += ["--until-stdin-closes", "--no-backups", "--log-level", "warning", *options]
         with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL):
             yield
 

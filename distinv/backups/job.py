@@ -9,6 +9,8 @@ history are exempt from rotation. A crash at any point therefore loses no good b
 
 import os
 import sys
+import time
+from contextlib import ExitStack, suppress
 from datetime import datetime
 from functools import partial
 from pathlib import Path
@@ -19,6 +21,7 @@ import msgspec
 
 from distinv._util import platforms
 from distinv._util.children import input_lines
+from distinv._util.paths import state_folder
 from distinv._util.scratch import scratch_dir
 from distinv.backups.folder import BackupFile, BackupFolder
 from distinv.errors import DistinvError, StorageError
@@ -27,13 +30,20 @@ from distinv.inventory.database.copying import give_name
 from distinv.inventory.ledger.ledger_blocks import LedgerReader
 from distinv.runtime.maintenance.backup import back_up
 from distinv.runtime.maintenance.doubts import has_items, wait_until_up_to_date
+from distinv.runtime.maintenance.ownership import give
 from distinv.runtime.maintenance.stores import read_with
+from distinv.runtime.snapshots import STORE_FILE
+
+_POLL_S = 0.2
+_WAIT_MAX_S = 30 * 60
+"""A backup that hangs must not keep other servers from taking theirs."""
 
 
 class Job(msgspec.Struct, frozen=True):
     data_dir: Path
     folder: BackupFolder
     now: datetime
+    is_default_folder: bool = False
 
     def encode(self) -> bytes:
         return msgspec.json.encode(self, enc_hook=str)
@@ -52,9 +62,26 @@ class Outcome(msgspec.Struct, frozen=True):
 
 def run(job: Job) -> Outcome:
     try:
-        return _back_up(job)
+        with ExitStack() as held:
+            # Servers that share a machine or a folder take their backups one after another.
+            for lock in state_folder() / "backup.lock", job.folder.path / ".distinv-lock":
+                with suppress(OSError):  # An unusable lock must not prevent the backup.
+                    _wait_for_lock(lock, held)
+            return _back_up(job)
     except (OSError, DistinvError) as error:
         return failure(error)
+
+
+def _wait_for_lock(path: Path, held: ExitStack) -> None:
+    descriptor = platforms.open_file(path, os.O_RDWR | os.O_CREAT | platforms.NO_FOLLOW)
+    held.callback(os.close, descriptor)
+    give(path, like=path.parent)
+    deadline = time.monotonic() + _WAIT_MAX_S
+    while time.monotonic() < deadline:
+        with suppress(BlockingIOError):
+            platforms.lock_file(descriptor)
+            return
+        time.sleep(_POLL_S)
 
 
 def failure(error: Exception) -> Outcome:
@@ -66,6 +93,8 @@ def failure(error: Exception) -> Outcome:
 
 
 def _back_up(job: Job) -> Outcome:
+    # Only now is the free space known, because another server may just have taken its backup.
+    job.folder.check_room(job.data_dir / STORE_FILE, is_default=job.is_default_folder)
     wait_until_up_to_date(job.data_dir)
     with scratch_dir(job.folder.path) as scratch:
         backup = back_up(job.data_dir, scratch / "new.backup")

@@ -26,9 +26,11 @@ x-server: &server
     interval: 10s
 
 services:
+  # Only server-1 takes daily backups, because all three servers share one disk.
   server-1:
     <<: *server
-    command: serve --data /data/server-1 --discovery dns:servers --metrics 0.0.0.0:9747 --no-backups
+    command: serve --data /data/server-1 --discovery dns:servers --metrics 0.0.0.0:9747 --backups /data/backups
+    hostname: server-1  # The detection of a rolled-back disk needs a fixed name.
     volumes: ["data-1:/data"]
   server-2:
     <<: *server

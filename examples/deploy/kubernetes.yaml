@@ -73,7 +73,8 @@ spec:
             - --discovery=dns:distinv
             - --metrics=0.0.0.0:9747
             - --log-format=json
-            - --no-backups  # The file system is read-only. Use backup/cronjob.yaml.
+            # backup/cronjob.yaml takes the backups, with its own volume and memory limit.
+            - --no-backups
           env:
             - name: POD_NAME
               valueFrom:

@@ -28,7 +28,7 @@ TIMEOUT_S = 300
 @asynccontextmanager
 async def branch_server(servers: ServerProcesses) -> AsyncIterator[ServerProcess]:
     command = [sys.executable, "-m", "distinv", "serve", *servers.client_arguments]
-    command += ["--never-vote", "--json", "--until-stdin-closes"]
+    command += ["--never-vote", "--json", "--until-stdin-closes", "--no-backups"]
     ports = ReservedPorts()
     place = Place(bind=f"127.0.0.1:{ports.take()}")
     branch = ServerProcess(

@@ -161,10 +161,11 @@ async def test_open_page_learns_of_a_failure(shop):
 
 
 @pytest.mark.parametrize("servers", [1, 3])
-async def test_only_a_lone_server_says_that_it_takes_no_backups(shop, servers):
+async def test_server_without_backups_says_so(shop, servers):
     html = await shop.text("/")  # The demo and `distinv web` report no status.
     assert BUTTON in html
     assert "takes no backups" not in html
     report(shop, folder="")
     html = await shop.text("/")
-    assert ("takes no backups" in html and "--backups DIR" in html) == (servers == 1)
+    assert "takes no backups" in html
+    assert "--backups DIR" in html

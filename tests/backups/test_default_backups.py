@@ -4,6 +4,7 @@ import os
 import shutil
 from datetime import timedelta
 
+import anyio
 import pytest
 from support.backup_shop import DAY, Shop
 from support.file_cluster import running
@@ -12,6 +13,10 @@ from support.polling import eventually
 
 from distinv.backups import folder
 from distinv.backups.folder import BackupFolder
+from distinv.runtime.cluster import is_up_to_date
+from distinv.runtime.maintenance.doubts import Freshness
+from distinv.runtime.maintenance.stores import summarize
+from distinv.sharedlog.memory import MemoryLogService
 from distinv.telemetry.metrics import ServerMetrics
 
 pytestmark = [pytest.mark.anyio, pytest.mark.slow]
@@ -29,22 +34,67 @@ def shop(tmp_path):
     return shop
 
 
-async def test_default_backups_are_taken_only_by_the_only_voter(shop):
+async def check_when_current(servers, schedules, seq):
+    await eventually(
+        lambda: all(each.status().seq == seq and is_up_to_date(each) for each in servers)
+    )
+    for _ in range(2):  # A first backup waits for a quiet moment.
+        async with anyio.create_task_group() as group:
+            for each in schedules:
+                group.start_soon(each.check)
+
+
+@pytest.mark.parametrize("kind", ["voters", "copies", "shared log"])
+async def test_shop_that_grows_to_three_servers_has_backups_of_each(
+    shop, tmp_path, monkeypatch, kind
+):
+    monkeypatch.setattr(folder, "ROTATED_MAX", 2)
     cluster = shop.cluster(expect=1)
-    async with shop.open():
-        await shop.stock_up()
-        assert len(shop.files()) == 1
-        assert shop.backups.status.is_on_data_disk
+    settings = {"log": MemoryLogService().open, "expect": None} if kind == "shared log" else {}
+    async with running(cluster.server(1, **settings)), cluster.client() as client:
+        await client.put_item("MUG")
+    servers = [cluster.server(1, **settings)]
+    settings |= {"expect": None, "never_vote": kind == "copies"}
+    servers += [cluster.server(number, **settings) for number in (2, 3)]
+    schedules = [shop.schedule(servers[n], tmp_path / f"node-{n + 1}") for n in range(3)]
+    async with running(*servers), cluster.client() as client:
+        for _ in range(3):
+            seq = (await client.receive({"MUG": 1})).seq
+            shop.now += DAY
+            await check_when_current(servers, schedules, seq)
+        assert (await client.cluster()).backup_problems == ()
+    assert [summarize(path).seq for path in shop.files()] == [3, 3, 3, 4, 4, 4]
+    assert [each.status.kept for each in schedules] == [0, 0, 0]
+
+
+async def test_server_that_has_yet_to_join_reports_no_problem(shop):
+    server = shop.cluster(expect=3).server(1)
+    shop.backups = shop.schedule(server, shop.data)
+    async with server:
+        shop.now += DAY
+        assert server.status().backup_problem == ""
+        await server.stop()
+        await shop.backups.finish()
+    assert shop.jobs == 0
+
+
+async def test_server_that_is_cut_off_postpones_its_backup(shop):
+    cluster = shop.cluster(expect=3)
     server = cluster.server(1)
     shop.backups = shop.schedule(server, shop.data)
-    async with (
-        running(server, cluster.server(2), cluster.server(3)),
-        cluster.client() as shop.client,
-    ):
-        await eventually(lambda: all(each.votes for each in server.status().servers))
-        await shop.trade(days=3)
-        assert len(shop.files()) == 1
-        assert (await shop.client.cluster()).backup_problems == ()
+    async with server:
+        async with running(cluster.server(2), cluster.server(3)), cluster.client() as client:
+            await client.put_item("MUG")
+            seq = (await client.receive({"MUG": 1})).seq
+            await eventually(lambda: server.status().seq == seq)
+        await eventually(lambda: not is_up_to_date(server) and Freshness.of(shop.data).is_overdue)
+        await shop.wait(timedelta(minutes=1))
+        assert (shop.jobs, server.status().backup_problem) == (0, "")
+        await shop.wait(DAY)
+        assert "is overdue" in server.status().backup_problem
+        async with running(cluster.server(2)):
+            await check_when_current([server], [shop.backups], seq)
+        assert (len(shop.files()), server.status().backup_problem) == (1, "")
 
 
 @NEEDS_ROOT

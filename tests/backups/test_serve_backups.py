@@ -17,6 +17,7 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import expect, sync_playwright
 from support.cli.shop_command import page_url, serve
+from support.file_cluster import FileCluster
 from support.polling import eventually_blocking
 from support.web.browser_shop import IN_BROWSER, launch
 
@@ -24,7 +25,8 @@ from distinv._util.children import start_module
 from distinv._util.paths import state_folder
 from distinv.backups import job
 from distinv.backups.folder import BackupFolder
-from distinv.cli.main import main
+from distinv.cli.main import main, make_parser
+from distinv.cli.serving.serve import _daily_backups
 from distinv.runtime.maintenance.stores import summarize
 from distinv.testing.ports import free_port
 
@@ -159,6 +161,22 @@ def test_server_backs_up_at_its_start_unless_it_is_told_not_to(tmp_path, backend
         _, log = server.communicate(timeout=DEADLINE_S)
     assert (server.returncode, "Traceback" in log) == (0, False)
     assert [summarize(path).seq for path in folder.glob("*.backup")] == [2]
+
+
+@pytest.mark.parametrize(
+    ("options", "takes_backups"),
+    [
+        ([], True),
+        (["--log=nats://127.0.0.1:4222"], True),
+        (["--storage=plugin"], True),
+        (["--storage=memory"], False),
+        (["--no-backups"], False),
+    ],
+)
+def test_every_server_with_a_disk_takes_backups_by_default(tmp_path, options, takes_backups):
+    parsed = make_parser().parse_args(["serve", "--cluster=shop", f"--data={tmp_path}", *options])
+    backups = _daily_backups(FileCluster(tmp_path).server(1), parsed)
+    assert (backups is not None) == takes_backups
 
 
 @contextmanager

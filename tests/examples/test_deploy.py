@@ -53,6 +53,18 @@ def test_read_only_web_containers_have_a_volume_for_layouts():
     assert {"name": "layouts", "mountPath": folder} in web["volumeMounts"]
 
 
+def test_servers_without_a_home_keep_backups_beside_their_data_or_take_none():
+    services = yaml.safe_load((DEPLOY / "compose.yaml").read_text())["services"]
+    commands = [services[f"server-{number}"]["command"].split() for number in (1, 2, 3)]
+    _, servers, *_ = yaml.safe_load_all((DEPLOY / "kubernetes.yaml").read_text())
+    commands.append(servers["spec"]["template"]["spec"]["containers"][0]["args"])
+    unit = (DEPLOY / "distinv.service").read_text().replace("\\\n", "")
+    commands.append(re.search(r"ExecStart=\S+(.*)", unit)[1].split())
+    for command in commands:
+        options = make_parser().parse_args([*command, "--cluster=shop"])
+        assert options.no_backups or options.backups.parent == Path(options.data).parent
+
+
 def test_kubernetes_never_takes_down_a_second_server():
     """Only evictions respect the disruption budget; rolling updates of a Parallel set do not."""
     manifest = yaml.safe_load_all((DEPLOY / "kubernetes.yaml").read_text())

@@ -78,8 +78,9 @@ class Shop:
         return sorted(self.folder.glob("*.backup"))
 
     def entries(self):
-        """Return everything in the folder, except for the record of the server's progress."""
-        return sorted(set(self.folder.iterdir()) - set(self.folder.glob(".distinv-progress-*")))
+        """Return everything in the folder, except for the lock and the record of progress."""
+        lasting = {self.folder / ".distinv-lock", *self.folder.glob(".distinv-progress-*")}
+        return sorted(set(self.folder.iterdir()) - lasting)
 
     def contents(self):
         return {path.read_bytes() for path in self.files()}
