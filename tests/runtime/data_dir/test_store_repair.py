@@ -247,7 +247,7 @@ async def test_no_call_fails_while_a_real_leader_repairs_its_store(tmp_path, qui
 
 def damage_history(store):
     """Change the history under a running server, as soon as the server has written some."""
-    with closing(sqlite3.connect(store, DEADLINE_S, isolation_level=None)) as database:
+    with closing(sqlite3.connect(store, timeout=DEADLINE_S, isolation_level=None)) as database:
         while not database.total_changes:
             database.execute("UPDATE ledger SET actor = 'tilt' WHERE seq >= 2")
             database.execute("UPDATE ledger_blocks SET body = zeroblob(length(body))")
