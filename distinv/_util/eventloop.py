@@ -17,7 +17,7 @@ from collections.abc import Callable, Coroutine, Generator
 from contextlib import AsyncExitStack, suppress
 from contextvars import copy_context
 from threading import get_ident
-from typing import TYPE_CHECKING, Any, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol
 
 import anyio
 import anyio.lowlevel
@@ -30,14 +30,13 @@ if TYPE_CHECKING:
 
     from distinv._util.prompt_future import PromptFuture
 
-T = TypeVar("T")
 _GUESSES = 7
 """Number of waits for which the only readable socket is assumed to stay the only one."""
 _FREE_TASKS: set[object] = set()
 """Strong references to running tasks, since asyncio keeps only weak ones."""
 
 
-class Future(Protocol[T]):
+class Future[T](Protocol):
     """A result that one task awaits and another sets. Call `set_result` only if not `done`."""
 
     def set_result(self, result: T, /) -> None: ...

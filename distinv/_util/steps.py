@@ -1,11 +1,8 @@
 """Long work that can pause, so that a server can answer other requests in between."""
 
 from collections.abc import Generator
-from typing import TypeAlias, TypeVar
 
-T = TypeVar("T")
-
-Steps: TypeAlias = Generator[None, None, T]
+type Steps[T] = Generator[None, None, T]
 """A generator that yields after every few milliseconds of work, and returns the work's result."""
 
 

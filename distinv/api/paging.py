@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable
-from typing import TYPE_CHECKING, Any, Self, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Self, TypeAlias
 
 from attrs import evolve
 
@@ -22,9 +22,8 @@ from distinv.model import Count, Cursor, Page
 if TYPE_CHECKING:  # `backend` imports this module.
     from distinv.api.backend import Backend
 
-T = TypeVar("T")
 
-QueryAfter: TypeAlias = Callable[[Cursor | None], PreparedQuery[Page[T]]]
+type QueryAfter[T] = Callable[[Cursor | None], PreparedQuery[Page[T]]]
 Ends: TypeAlias = dict[int, int]
 """The last seq or reservation id of an iteration in each partition, by `id_offset`."""
 RunQuery: TypeAlias = Callable[[PreparedQuery[Page[Any]]], Awaitable[Page[Any]]]

@@ -8,27 +8,25 @@ whole command might fit on a second attempt, and would then count those parts ag
 that attempt fail, and leads it to the same parts, whose own keys are replayed.
 """
 
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from distinv.errors import DistinvError, IdempotencyKeyReused
 from distinv.inventory.protocol.rejections import Reason, reason_of
 
-Part_contra = TypeVar("Part_contra", contravariant=True)
 
-
-class Splitter(Protocol[Part_contra]):
+class Splitter[Part](Protocol):
     """The steps of `send_in_parts` that depend on what is being sent."""
 
-    def can_split(self, whole: Part_contra, /) -> bool:
+    def can_split(self, whole: Part, /) -> bool:
         """Return whether there are parts that a repetition would find again."""
 
-    async def mark_split(self, whole: Part_contra, /) -> None:
+    async def mark_split(self, whole: Part, /) -> None:
         """Use the key for a mark."""
 
-    async def was_split(self, whole: Part_contra, used: IdempotencyKeyReused, /) -> bool:
+    async def was_split(self, whole: Part, used: IdempotencyKeyReused, /) -> bool:
         """Return whether an earlier attempt has used the key for a mark."""
 
-    async def send_halves(self, whole: Part_contra, /) -> None:
+    async def send_halves(self, whole: Part, /) -> None:
         """Send each half, and pass it to `send_in_parts` if it is rejected."""
 
 
@@ -38,8 +36,8 @@ def is_too_much_work(error: DistinvError) -> bool:
     return reason in (Reason.HISTORY_TOO_LONG, Reason.TOO_MUCH_WORK)
 
 
-async def send_in_parts[Part_contra](
-    splitter: Splitter[Part_contra], whole: Part_contra, rejection: DistinvError
+async def send_in_parts[Part](
+    splitter: Splitter[Part], whole: Part, rejection: DistinvError
 ) -> bool:
     """Send a rejected command in parts. Return False instead if its rejection stands."""
     if isinstance(rejection, IdempotencyKeyReused):

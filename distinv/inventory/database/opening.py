@@ -6,15 +6,12 @@ shows up as a difference when the remaining history is replayed.
 """
 
 from collections.abc import Callable, Iterator, MutableMapping
-from typing import Any, TypeAlias, TypeVar
+from typing import Any, TypeAlias
 
 import msgspec
 
 from distinv.errors import StoreDamaged
 from distinv.inventory.database.contents import Database
-
-K = TypeVar("K")
-V = TypeVar("V")
 
 _encode = msgspec.msgpack.Encoder().encode
 
@@ -108,7 +105,7 @@ class StagingTable:
         self._table.put((*key, body) for key, body in bodies.items() if body is not None)
 
 
-class OpeningRows(MutableMapping[K, V]):
+class OpeningRows[K, V](MutableMapping[K, V]):
     """One kind of opening balance, as a mapping that reads its rows on demand.
 
     Changes, including those made to a value in place, stay in memory until `write` is called.

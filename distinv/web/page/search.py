@@ -10,7 +10,6 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
 from string import digits
-from typing import TypeAlias, TypeVar
 
 from distinv.errors import InvalidSku
 from distinv.inventory.protocol.checkout_references import CHECKOUT_PREFIX
@@ -20,8 +19,9 @@ from distinv.web.page.language import FormError
 from distinv.web.page.listing import Fetch, sku_filter
 from distinv.web.page.visit import READ_TIMEOUT_S, Visit
 
-T = TypeVar("T", LedgerEntry, Reservation)
-Search: TypeAlias = Callable[[str | None, str | None, Cursor | None, int], Awaitable[Page[T]]]
+type Search[T: (LedgerEntry, Reservation)] = Callable[
+    [str | None, str | None, Cursor | None, int], Awaitable[Page[T]]
+]
 """A `Fetch` that first takes an exact SKU and an exact reference."""
 
 _ITEMS_SUGGESTED = 3
