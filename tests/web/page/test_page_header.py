@@ -258,13 +258,6 @@ async def test_older_count_says_that_it_changed_nothing(client, tab):
     assert await mugs(client) == [1, 50, 0]
 
 
-async def test_sale_from_an_older_tab_ignores_the_hidden_time_of_a_delivery(client, tab):
-    await client.set_on_hand("MUG", 7, location="york", reason="count", force=True)
-    form = f"kind=sale&location=york&code=MUG&do=book&arrived_at={tab.typed(1)}"
-    await tab.open("/ui/scan", "POST", body=form.encode())
-    assert await mugs(client) == [1, 50, 6]
-
-
 async def preview(tab, file, kind="receive", workplace="york", **header):
     await tab.open(f"/ui/files?location={workplace}")
     return await tab.form("upload").submit(tab, file, kind=kind, **header)

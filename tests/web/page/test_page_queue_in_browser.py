@@ -243,18 +243,6 @@ def test_live_update_does_not_cancel_a_form_whose_response_is_slow(shop):
     expect(page.locator("#booked")).to_contain_text("Booked")
 
 
-def test_bookings_that_release_0_4_stored_are_sent(shop):
-    phone = shop.phone("/")
-    fields = "kind=delivery&location=main"
-    steps = [{"do": "kind sale"}, {"code": "MUG"}, {"do": "book", "key": "old"}]
-    booking = {"fields": fields, "steps": steps, "status": "waiting"}
-    stored = json.dumps({"fields": fields, "steps": [], "bookings": [booking]})
-    phone.page.evaluate("text => sessionStorage.setItem('draft /ui/scan ', text)", stored)
-    phone.open("/ui/scan?location=main")
-    phone.settle()
-    assert shop.client.resolve("old").levels[0].on_hand == 9
-
-
 def test_queue_that_release_0_5_stored_is_sent(shop):
     phone = shop.phone("/")
     now = phone.page.evaluate("clock.now()")

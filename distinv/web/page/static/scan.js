@@ -66,26 +66,11 @@ class ScanScreen {
       if (!hasLines(stored) && chosen !== (stored.chosen ?? "")) {
         stored.fields = withFields(stored.fields, { location: this.form.elements.location.value });
       }
-      this.restore(stored);
+      this.open({ ...stored, steps: stored.steps.filter((step) => !step.isRestore) });
       this.followList();
       if (!isFromAddress) this.draft.steps.push(...givenCodes.map((field) => ({ code: field.value })));
     }
     this.send();
-  }
-
-  // Release 0.4.0 stored its bookings with the draft, and the presses of all buttons as steps.
-  // Repeating those presses moves the bookings to the queue.
-  restore({ bookings = [], ...draft }) {
-    const unbooked = bookings.filter((booking) => booking.status !== "booked");
-    for (const list of [...unbooked, draft]) {
-      this.open({ ...list, steps: [] });
-      for (const step of list.steps) {
-        if (step.do === "book") this.book(step.do, step.key);
-        else if (step.do?.startsWith("kind ")) this.press(step.do);
-        else if (!step.isRestore) this.draft.steps.push(step);
-      }
-      if (list.status === "held") queue.add({ ...this.toEntry(), status: "held", problem: list.problem });
-    }
   }
 
   listen() {
@@ -171,7 +156,7 @@ class ScanScreen {
   }
 
   settingFields() {
-    return [...this.form.querySelectorAll("#settings :is(input, select):not([name=has_time_field])")];
+    return [...this.form.querySelectorAll("#settings :is(input, select)")];
   }
 
   // Returns the settings as the screen shows them.
@@ -306,15 +291,14 @@ class ScanScreen {
   }
 
   // Moves the draft to the queue and starts another, so that later scans can never join it.
-  book(action, key) {
+  book(action) {
     if (!hasLines(this.draft)) return;
     if (!queue.next()) queue.forgetBooked();
-    const entry = this.toEntry(action, key);
+    const entry = this.toEntry(action);
     // A booking cannot be withdrawn after an attempt, so in an outage a harmless request goes first.
     const isOutage = !byId("offline").hidden || !byId("queued").hidden || this.hasFailed;
     if (isOutage && !entry.steps.length) entry.steps.push({});
-    if (key) queue.add(entry); // Release 0.4.0 may have sent it.
-    else queue.addUnsent(entry);
+    queue.addUnsent(entry);
     this.watchedUntil = clock.now() + SAME_CUSTOMER_MS;
     const kept = this.form.dataset.kept.split(" ");
     for (const field of this.settingFields()) {
@@ -326,19 +310,19 @@ class ScanScreen {
     byId("workplace-changed").hidden = true;
   }
 
-  // Returns the draft as an entry for the queue. `key` is given only if 0.4.0 has chosen one.
-  toEntry(action = "book", key) {
+  // Returns the draft as an entry for the queue.
+  toEntry(action = "book") {
     const { draft } = this;
     const settings = this.settings();
     // The server gives a list its key with the first line, so that a duplicated tab has the same.
-    settings.key = key || (hasSentLines(draft) ? settings.key : newKey());
+    if (!hasSentLines(draft)) settings.key = newKey();
     return {
       type: "booking",
       url: this.url,
       fields: draft.fields,
       // Other steps only refresh the screen, or would add lines that the person has not seen.
       steps: draft.steps.filter((step) => step.code || step.do?.startsWith("choose ")),
-      fixed: { ...settings, has_time_field: "yes", do: action },
+      fixed: { ...settings, do: action },
       lines: draft.lines,
       label: this.describe(settings),
       madeAt: draft.madeAt,
