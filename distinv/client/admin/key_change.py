@@ -52,15 +52,12 @@ class KeyChange:
         self,
         get_status: Callable[[], Awaitable[ClusterStatus]],
         poll: Callable[[BuildRequest], Awaitable[Sequence[KeyAnswer]]],
-        *,
-        has_key: bool,
     ) -> None:
         """Prepare a key rotation.
 
         The function `poll` sends a request to every reachable server, and raises Unavailable on
-        timeout. `has_key` is true if this client has a key.
+        timeout.
         """
-        self._has_key = has_key
         self._get_status = get_status
         self._poll = poll
 
@@ -68,7 +65,6 @@ class KeyChange:
         """Add a key, and return the names of the servers that still lack it."""
         fingerprint = key_print(key)
         before = await self._whole_cluster()
-        check_releases(before, has_key=self._has_key)
         check_add(before, fingerprint, confirmed=confirmed)
         # Each server offers a public key, so that a holder of the old key cannot read the new one.
         offers = await self._send_to_all(lambda node: _Step("offer", b""))
@@ -206,19 +202,6 @@ def _servers_before_step(status: ClusterStatus, step: str, key: str) -> list[Ser
         return [server for server in status.servers if server.node in having]
     sealing = frozenset[int]() if found is None else found.sealing
     return [server for server in status.servers if server.node not in sealing]
-
-
-def check_releases(status: ClusterStatus, *, has_key: bool) -> None:
-    """Raise InvalidRequest if a server's release does not support multiple keys."""
-    if not has_key:
-        return  # Without encryption, no server reports a key, whatever its release.
-    reporting_keys = {node for key in status.keys for node in key.having}
-    too_old = [server.name for server in _running(status) if server.node not in reporting_keys]
-    if too_old:
-        raise InvalidRequest(
-            f"{', '.join(too_old)}: the installed release supports only one key; upgrade distinv "
-            "there first"
-        )
 
 
 def check_add(status: ClusterStatus, key: str, *, confirmed: bool) -> None:

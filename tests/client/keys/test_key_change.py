@@ -10,7 +10,6 @@ from distinv.client.admin.key_change import (
     check_add,
     check_done,
     check_drop,
-    check_releases,
     check_use,
 )
 from distinv.client.status import ClusterStatus, KeyStatus, ServerStatus
@@ -82,10 +81,6 @@ def key(
         ),
         (lambda: drop(cluster(key(OLD, clients=1), key(NEW))), "clients still use the key"),
         (
-            lambda: check_releases(cluster(key(OLD, ("east", "north"))), has_key=True),
-            "west: the installed release supports only one key; upgrade distinv there first",
-        ),
-        (
             lambda: check_done(cluster(key(OLD, ("west",)), key(NEW)), "drop", OLD),
             "west may have missed this step",
         ),
@@ -115,7 +110,6 @@ def test_safe_key_steps_are_accepted() -> None:
     check_use(cluster(key(OLD, sealed=ALL), key(NEW)), NEW)
     drop(cluster(key(OLD, clients=1), key(NEW, sealed=ALL)), confirmed=True)
     drop(cluster(key(OLD), key(NEW, sealed=ALL)))
-    check_releases(cluster(), has_key=False)
     check_done(cluster(key(NEW, sealed=ALL)), "drop", OLD)
     check_done(cluster(key(OLD), key(NEW, sealed=ALL)), "use", NEW)
 
@@ -132,7 +126,7 @@ def overtaken(before: ClusterStatus, after: ClusterStatus) -> KeyChange:
         public = Keyring([bytes(32)]).offer()
         return [KeyAnswer(1, node, name, public, "") for node, name in enumerate(ALL)]
 
-    return KeyChange(get_status, poll, has_key=True)
+    return KeyChange(get_status, poll)
 
 
 @pytest.mark.anyio

@@ -27,7 +27,7 @@ class Servers:
         self.answers_per_poll = 3
         self.refusal = ""
         self.on_step = lambda step, node: None
-        self.change = KeyChange(self._get_status, self._poll, has_key=True)
+        self.change = KeyChange(self._get_status, self._poll)
 
     def status(self):
         servers = []
@@ -114,7 +114,6 @@ def test_add_names_a_server_that_was_stopped_when_the_others_made_their_offers(r
 @pytest.mark.parametrize(
     ("keys", "step", "words"),
     [
-        ((), Servers.add, "supports only one key"),
         ((OLD, THIRD), Servers.add, "another key change is not finished"),
         ((OLD,), Servers.use, "east, north, west do not have the key"),
         ((OLD, NEW), Servers.drop, "still used for encryption"),
