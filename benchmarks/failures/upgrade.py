@@ -40,7 +40,7 @@ from distinv.testing.processes import ServerProcess, ServerProcesses
 from distinv.testing.server_process import ServerFailed, wait_until
 from distinv.wire.versions import NEWEST_PROTOCOL, OLDEST_ON_NETWORK
 
-RELEASE = "7942bd67"
+RELEASE = "fa33fc67"
 CALLERS = 64
 REPLAYS = 500
 """Orders to send again, from both the history and the load."""
@@ -50,7 +50,6 @@ _COUNTER = Path(__file__).with_name("upgrade_counter.py")
 _LAUNCHER = """
 import runpy, sys
 sys.path.insert(0, sys.argv[sys.argv.index("--data") + 1] + ".release")
-sys.argv.remove("--no-backups")  # Releases before 2.0 lack this option.
 runpy.run_module("distinv", run_name="__main__")
 """
 """Runs the release that a link beside the data directory points to, or else this code."""

@@ -48,7 +48,10 @@ class CredentialCommand(SessionCommand, frozen=True, tag=9):
 
 
 class OlderClientCommand(SessionCommand, frozen=True, tag=10):
-    """A command from a client before protocol 10, which is rejected if a line names a kit."""
+    """A command from a client before protocol 10, which is rejected if a line names a kit.
+
+    Only logs of release 2.0 have it.
+    """
 
     knows_kits: ClassVar[bool] = False
 

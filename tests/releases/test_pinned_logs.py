@@ -11,7 +11,7 @@ import msgspec
 import pytest
 from any_release_machine import digest_of
 from pinned_logs import load, logs_to_pin, random_log
-from released import COMMITS, RELEASES, extract
+from released import LATEST, RELEASES, extract
 
 from distinv.errors import StoreDamaged
 from distinv.inventory.apply import holds
@@ -144,7 +144,7 @@ def test_logs_of_each_protocol_are_tried_without_one_of_its_rules() -> None:
 def test_pinned_digests_are_those_of_the_released_source(protocol: int, tmp_path_factory) -> None:
     logs = load(protocol)
     # Release 0.1 cannot run the script, so 0.2 speaks for its protocol.
-    for commit in RELEASES[max(protocol, 2)], COMMITS[-1]:
+    for commit in RELEASES[max(protocol, 2)], LATEST:
         digests = digests_of_release(commit, [log.entries for log in logs], tmp_path_factory)
         assert digests == [log.digest for log in logs], commit
 
@@ -164,4 +164,4 @@ def test_upgraded_log_stores_the_same_bytes_as_in_the_last_release(seed: int, tm
     newest = max(RELEASES)
     logs = [random_log(seed, newest, first=first) for first in range(1, newest)]
     today = [digest_of(entries) for entries in logs]
-    assert digests_of_release(COMMITS[-1], logs, tmp_path_factory) == today
+    assert digests_of_release(LATEST, logs, tmp_path_factory) == today

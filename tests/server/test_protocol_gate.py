@@ -117,7 +117,7 @@ def test_error_names_a_voter_that_is_down_and_was_never_seen() -> None:
     assert new_operation(cluster) is None
 
 
-def test_first_command_runs_under_protocol_9_although_a_voter_was_never_seen() -> None:
+def test_first_command_runs_under_the_oldest_protocol_although_a_voter_was_never_seen() -> None:
     cluster = VirtualCluster(3, late=1)
     assert cluster.ends(cluster.till.submit(calls.put_location("shelf"))).error is None
     assert agreed(cluster) == OLDEST_ON_NETWORK

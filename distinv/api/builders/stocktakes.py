@@ -100,7 +100,7 @@ def remove_from_count(
         count: The stocktake or its id.
         skus: SKUs of the lines.
         quantity: Take only this many units off each line, to undo a scan. A line keeps its time,
-            and is removed only if no unit remains. Requires servers of 2.0.
+            and is removed only if no unit remains.
         **options: See `CommandOptions`.
 
     Raises:
@@ -139,7 +139,7 @@ def apply_count(
         sides: For the SKU of each `uncertain` line, where the goods left or arrived between its
             parts. "counted" means on shelves that had already been counted, so the sum lacks the
             movement. "uncounted" means on shelves that were counted afterwards, so the sum includes
-            it. If both happened, record a new total instead. Requires servers of 2.0.
+            it. If both happened, record a new total instead.
         **options: See `CommandOptions`.
 
     Returns:

@@ -7,7 +7,6 @@ from distinv.api import query_builders
 from distinv.api.backend import Backend
 from distinv.api.history.names import RETURNED
 from distinv.api.history.reading import read_command
-from distinv.errors import VersionMismatch
 
 
 class Reversal(NamedTuple):
@@ -31,10 +30,7 @@ async def read_reversals(
     wanted = sorted(set(seqs))
     if not wanted or backend.is_partitioned:  # Each partition has its own seqs.
         return {}
-    try:
-        last_seqs = await backend.query(query_builders.last_reversals(wanted, timeout))
-    except VersionMismatch:  # The server has not been upgraded yet.
-        return {}
+    last_seqs = await backend.query(query_builders.last_reversals(wanted, timeout))
     last_of = dict(zip(wanted, last_seqs, strict=True))
     reversals = {}
     for command in await backend.run_each(read_command, sorted(set(last_seqs) - {0})):

@@ -13,7 +13,6 @@ from distinv.client.routing.finder import Finder
 from distinv.client.routing.servers import Server
 from distinv.entry import NodeId
 from distinv.wire.messages import Pong
-from distinv.wire.versions import Since
 
 _VOTERS = 3
 """With this many voters, the leader and one follower are a quorum."""
@@ -25,7 +24,6 @@ _ROUND_PING_TIMES = 10
 
 class WitnessChoice:
     def __init__(self, context: Context, finder: Finder) -> None:
-        self._endpoint = context.endpoint
         self._timing = context.timing
         self._finder = finder
         self._witness: NodeId | None = None
@@ -88,9 +86,7 @@ class WitnessChoice:
             return
         if witness.round_trip_us > self._longest_round_trip_us(other):
             return  # The leader is likely to get its quorum sooner from the other follower.
-        voters = NodeId(pong.leader), witness.node, other.node
-        if min(map(self._endpoint.protocol_of, voters)) >= Since.WITNESSES:
-            self._witness = witness.node
+        self._witness = witness.node
 
     def _longest_round_trip_us(self, other: Server) -> int:
         if not other.round_trip_us:

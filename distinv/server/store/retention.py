@@ -47,8 +47,7 @@ class Retention:
     def compaction_limit(self, snapshot_index: int | None, now: int) -> int:
         """Return the highest index that may be compacted.
 
-        `snapshot_index` is the end of the snapshot that this server is sending, if any. Servers of
-        protocol 3 or earlier send no reports, so only that snapshot holds the log for them.
+        `snapshot_index` is the end of the snapshot that this server is sending, if any.
         """
         needed = [hold.applied for hold in self._holds.values() if now < hold.expires_at]
         if snapshot_index is not None:

@@ -6,10 +6,9 @@ from support.inventory.archiving import archive_up_to
 from support.inventory.history_kit import History
 from support.overwrites import send_overwrite
 
-from distinv import InvalidRequest, InventoryStore, VersionMismatch
+from distinv import InvalidRequest, InventoryStore
 from distinv.api import calls, query_builders
 from distinv.api.arguments import time_us_of
-from distinv.inventory.protocol import queries
 from distinv.inventory.state import recent_counts
 
 
@@ -61,12 +60,6 @@ def test_archived_count_is_left_out():
 def test_since_must_be_a_time_with_a_zone(since):
     with pytest.raises(InvalidRequest, match="time zone"):
         query_builders.list_uncounted(1, since=since)
-
-
-def test_older_server_is_named_as_the_cause():
-    failure = queries.Failure(1, InvalidRequest.code, "The request is not a valid query.")
-    with pytest.raises(VersionMismatch, match="Upgrade"):
-        query_builders.list_uncounted(1, since=at(9)).value(queries.encode_query_result(failure))
 
 
 def test_second_stocktake_of_a_location_that_needs_several_requires_since():

@@ -13,6 +13,7 @@ from distinv.api.backend import backend_of
 from distinv.api.blocking import run_now
 from distinv.api.kits import read_kits
 from distinv.errors import (
+    IdempotencyKeyReused,
     InsufficientStock,
     InvalidQuantity,
     InvalidRequest,
@@ -24,7 +25,8 @@ from distinv.errors import (
 )
 from distinv.inventory.protocol.ownership import LAYOUT_SKU, title_of
 from distinv.inventory.state import kit_index, reading
-from distinv.wire.batch import OlderClientCommand
+from distinv.testing.reference.model import ReferenceModel
+from distinv.wire.batch import OlderClientCommand, OlderCredentialCommand
 
 FIXED = "cannot get other parts.*new SKU"
 
@@ -126,6 +128,26 @@ def test_older_client_cannot_book_a_kit_of_the_same_batch() -> None:
         _, applied = log.append(log.numbered(calls.put_item("CASE", components={"CAN": 24})), older)
         with pytest.raises(InvalidRequest, match=r"'CASE' is a kit.*Upgrade"):
             sale.value(applied.result)
+
+
+def test_stored_commands_of_older_clients_with_credentials_keep_their_keys() -> None:
+    sale = calls.ship({"CAN": 1}, idempotency_key="1001")
+    with TillLog() as log:
+        log.stock(CAN=24)
+        sessions = log.open(nonce=2, name="till-1"), log.open(nonce=3, name="till-2")
+        first, second = log.append(
+            *[OlderCredentialCommand(session, 1, 0, sale.encode()) for session in sessions]
+        )
+        assert sale.value(first.result).levels[0].on_hand == 23
+        with pytest.raises(IdempotencyKeyReused):
+            sale.value(second.result)
+
+
+def test_reference_model_refuses_a_kit_from_an_older_client() -> None:
+    model = ReferenceModel()
+    model.execute([("put_item", {"sku": "A"}), ("put_item", {"sku": "B", "components": {"A": 2}})])
+    result = model.execute([("receive", {"lines": {"B": 1}})], knows_kits=False)
+    assert result.code == "invalid_request"
 
 
 # --- definitions ------------------------------------------------------------------------------

@@ -13,8 +13,6 @@ from distinv.api.backend import backend_of
 from distinv.api.blocking import run_now
 from distinv.api.stock_copy import StockCopy
 from distinv.api.till_references import reference_of
-from distinv.api.values import UNKNOWN_QUERY
-from distinv.inventory.protocol.queries import Failure, encode_query_result
 from distinv.model import EPOCH
 
 CLAIM = reference_of("front", "1")
@@ -49,13 +47,6 @@ def test_shortfalls_lists_and_filters_the_short_levels(short: CheckedStore) -> N
 def test_shortfalls_omits_a_level_that_is_paid_off(short: CheckedStore) -> None:
     short.receive({"JUG": 1, "MUG": 1})
     assert units(short.shortfalls()) == [("MUG", "back", 4), ("MUG", "main", 2)]
-
-
-@pytest.mark.parametrize("message", [UNKNOWN_QUERY, "The request is not a valid query."])
-def test_older_server_has_no_shortfalls(message: str) -> None:
-    answer = encode_query_result(Failure(7, "invalid_request", message))
-    page = query_builders.shortfalls().value(answer)
-    assert (page.items, page.next, page.as_of) == ((), None, 7)
 
 
 def change_at(store: CheckedStore, seq: int, **filters) -> Change:

@@ -19,7 +19,7 @@ KEY = bytes(range(32))
 LEVEL = query_builders.level("mug").encode()
 WITNESSED = ["WitnessQuery", "WitnessedQuery", "ShortAnswer"]
 DIRECT = ["ShortQuery", "ShortAnswer"]
-OLD = (9, 9)
+OLD = (10, 10)
 
 
 class Shop(VirtualCluster):
@@ -131,13 +131,15 @@ def test_read_waits_until_the_leader_has_applied_what_is_committed():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    "options",
-    [{"medium": None}, {"servers": 5}, *[{"old": each} for each in ("client", 0, 1, 2)]],
-    ids=str,
-)
-def test_other_transports_voters_and_protocols_use_no_witness(options):
+@pytest.mark.parametrize("options", [{"medium": None}, {"servers": 5}], ids=str)
+def test_other_transports_and_voters_use_no_witness(options):
     assert Shop(**options).path() == DIRECT
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("old", ["client", 0, 1, 2])
+def test_reads_use_a_witness_during_a_rolling_upgrade(old):
+    assert Shop(old=old).path() == WITNESSED
 
 
 def test_local_read_uses_no_witness():
@@ -290,12 +292,6 @@ def test_server_that_has_lost_its_journal_passes_nothing_on():
     shop.witness.start()
     assert shop.mugs() == 5
     assert "WitnessedQuery" not in shop.messages
-
-
-def test_witness_passes_nothing_on_to_a_leader_with_protocol_9():
-    shop = witnessed_shop()
-    shop.witness.engine.endpoint.protocol_of = lambda peer: 9
-    assert shop.cause(shop.reader, shop.witness, shop.witness_query()) == WITNESSED[:1]
 
 
 @pytest.mark.parametrize(("side", "hops"), [("witness", 1), ("leader", 2)])

@@ -4,7 +4,6 @@ from distinv.client.context import Context
 from distinv.client.routing.finder import Finder
 from distinv.client.routing.witness import WitnessChoice
 from distinv.entry import NodeId
-from distinv.wire.versions import Since
 
 
 class AnyWitness(WitnessChoice):
@@ -17,7 +16,6 @@ class AnyWitness(WitnessChoice):
     def for_read(self, leader: NodeId, now: int) -> NodeId | None:
         random = self._random
         known = [server.node for server in self._finder.table.all() if server.node != leader]
-        able = [node for node in known if self._endpoint.protocol_of(node) >= Since.WITNESSES]
-        if not able or random.random() < 0.2:
+        if not known or random.random() < 0.2:
             return None
-        return random.choice(able)
+        return random.choice(known)
