@@ -44,7 +44,8 @@ def path(tmp_path: Path) -> Path:
 def run_with_forks(path: Path, program: str) -> str:
     if sys.platform != "linux":
         pytest.skip("needs fork, and the guard of the write-ahead log")
-    command = [sys.executable, "-c", _PRELUDE + dedent(program)]
+    # These programs fork on purpose while the store's thread runs, which Python warns about.
+    command = [sys.executable, "-W", "ignore:This process", "-c", _PRELUDE + dedent(program)]
     ran = subprocess.run(command, cwd=path.parent, capture_output=True, text=True, timeout=120)
     assert (ran.returncode, ran.stderr) == (0, "")
     return ran.stdout
