@@ -316,23 +316,29 @@ def _recover_on_disk(plan: Plan, storage: Storage) -> Recovered:
     """Recover the storage. Raises ConfigError if it lacks a log that another storage may have."""
     data_dir = plan.data_dir
     saved = read_storage(data_dir)
-    is_journal = isinstance(storage, Journal)
     has_data = applied_index(data_dir) > 0 and os.path.exists(data_dir / STORE_FILE)
-    needs_proof = has_data and saved != plan.storage_name
+    may_belong_to_another = has_data and saved != plan.storage_name
     # Look for the storage's files first, because `recover` would create them.
-    names = getattr(storage, "file_names", ())
-    if isinstance(storage, Journal):
-        names = [storage.directory.absolute()]
-    if needs_proof and names and not any(os.path.lexists(data_dir / name) for name in names):
+    if may_belong_to_another and _lacks_its_files(storage, data_dir):
         raise wrong_storage(data_dir, plan.storage_name)
     recovered: Recovered = required_result("storage", "recover", storage.recover())
-    if recovered.node is not None or (is_journal and saved is None):
+    if recovered.node is not None:
         return recovered
-    if needs_proof:
+    if saved is None and isinstance(storage, Journal):
+        return recovered  # The journal is new, or its contents are lost, which later checks report.
+    if may_belong_to_another:
         raise wrong_storage(data_dir, plan.storage_name)
     if saved is None:
         return move_restored_log(data_dir, storage, plan.storage_name, recovered)
     return recovered
+
+
+def _lacks_its_files(storage: Storage, data_dir: Path) -> bool:
+    """Return whether a storage names its files, and none of them exists."""
+    if isinstance(storage, Journal):
+        return not os.path.lexists(storage.directory)
+    names = getattr(storage, "file_names", ())
+    return bool(names) and not any(os.path.lexists(data_dir / name) for name in names)
 
 
 def _saved_affiliation(data_dir: Path, *, is_needed: bool) -> Affiliation | None:

@@ -9,6 +9,7 @@ from shlex import quote
 
 from distinv.errors import StorageError
 from distinv.runtime.data_dir.small_files import save_text
+from distinv.runtime.data_dir.storage_file import describe_plugin
 
 ROLLED_BACK_FILE = "rolled-back"
 
@@ -25,13 +26,15 @@ def check_not_rolled_back(data_dir: Path, cluster_name: str) -> None:
 
 
 def rolled_back_error(data_dir: Path, cluster_name: str) -> StorageError:
+    folder = quote(str(data_dir))
+    remedy = f"run `distinv recover --data {folder} --force {quote(cluster_name)}`"
+    if describe_plugin(data_dir):  # `recover` can read only the built-in journal.
+        remedy = f"run `distinv backup FILE --data {folder}`, and restore that file"
     return StorageError(
         f"{data_dir} was rolled back to an older copy: it lacks commands that this server has "
         "confirmed. The server stays closed, because it could sell the same goods again. Copying "
         f"newer files over it is not enough, because its file {ROLLED_BACK_FILE!r} remains. Move "
         "the whole directory aside, and then put back the current one or restore a backup with "
-        "`distinv restore`. "
-        "To accept the loss instead, run `distinv recover --data "
-        f"{quote(str(data_dir))} --force {quote(cluster_name)}`. If another server has the "
+        f"`distinv restore`. To accept the loss instead, {remedy}. If another server has the "
         'current data, first see "Rolled-back disk" in docs/run/troubleshooting.md'
     )

@@ -60,7 +60,10 @@ def wrong_storage(data_dir: Path, chosen: StorageName) -> ConfigError:
         )
     saved = saved or StorageName(JOURNAL, is_registered=True)
     option = f"--storage {saved.name}" if saved.is_registered else "that factory as `storage=`"
+    change = "use `distinv backup` and `distinv restore`"
+    if not applied_index(data_dir):
+        change = "use an empty directory, because this one has no stock yet"
     return ConfigError(
         f"{data_dir} belongs to the storage {saved.name!r}, not to {chosen.name!r}; start the "
-        f"server with {option}. To change the storage, use `distinv backup` and `distinv restore`"
+        f"server with {option}. To change the storage, {change}"
     )

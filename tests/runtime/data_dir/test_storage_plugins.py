@@ -10,7 +10,14 @@ from support.file_cluster import running
 from support.runtime.journal_damage import cluster_in, deliver
 
 from distinv import ConfigError, InventoryStore, StorageError, hookimpl
-from distinv.runtime.data_dir.storage_file import STORAGE_FILE, read_storage
+from distinv.runtime.data_dir.rolled_back_file import rolled_back_error
+from distinv.runtime.data_dir.storage_file import (
+    STORAGE_FILE,
+    StorageName,
+    read_storage,
+    save_storage,
+    wrong_storage,
+)
 from distinv.runtime.maintenance.backup import back_up
 from distinv.runtime.maintenance.recovery import recover
 from distinv.runtime.maintenance.restore import restore
@@ -151,3 +158,15 @@ async def test_stock_on_example_storage_survives_killed_leader_and_restore(tmp_p
         await shop.ship({"MUG": 1})
         assert await shop.available("MUG") == 4
     assert read_storage(tmp_path / "new/server-1").name == "sqlite"
+
+
+def test_directory_without_stock_is_not_sent_to_a_backup(tmp_path):
+    save_storage(tmp_path, StorageName("journal", is_registered=True))
+    error = wrong_storage(tmp_path, StorageName("sqlite", is_registered=True))
+    assert "use an empty directory" in str(error)
+
+
+@pytest.mark.parametrize(("storage", "command"), [("journal", "recover"), ("sqlite", "backup")])
+def test_rolled_back_server_is_advised_a_command_that_reads_its_storage(tmp_path, storage, command):
+    save_storage(tmp_path, StorageName(storage, is_registered=True))
+    assert f"instead, run `distinv {command}" in str(rolled_back_error(tmp_path, "shop"))
