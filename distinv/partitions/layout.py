@@ -150,14 +150,10 @@ class LayoutVerifier:
         records = await self._write_pending(requests, numbers, found)
 
         # The second round. The first cluster's record holds the inventory's id, and is completed
-        # last. While it is pending, an older client may have taken part in the first round.
-        first = records[numbers[0]]
-        inventory_id = _id_of(first)
-        units_to_complete = [_PENDING + inventory_id]
-        if _is_pending(first):
-            units_to_complete.append(_NO_ID)
+        # last.
+        inventory_id = _id_of(records[numbers[0]])
         for number in reversed(numbers):
-            if records[number].unit in units_to_complete:
+            if records[number].unit == _PENDING + inventory_id:
                 found[number] = await self._put(requests, number, inventory_id)
 
     async def _write_pending(
