@@ -36,7 +36,7 @@ class GrowingLoader(SourceFileLoader):
                 node.body += ast.parse("new_field: int = 7").body
             if getattr(node, "name", "") == "without_empty_memo":  # The memo is no longer last.
                 node.body = ast.parse("return value").body
-            if getattr(node, "name", "") == "without_zero_shortfalls":
+            if getattr(node, "name", "") == "without_unused_figures":
                 node.body = ast.parse("return levels").body
         return compile(tree, self.path, "exec")
 
