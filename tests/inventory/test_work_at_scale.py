@@ -23,6 +23,7 @@ from distinv.inventory.protocol import commands as c
 from distinv.inventory.protocol import queries as q
 from distinv.inventory.protocol.declarations import QUERIES, BaseOperation, BaseQuery
 from distinv.inventory.protocol.history import fingerprint
+from distinv.inventory.protocol.incoming import IncomingState
 from distinv.inventory.protocol.operations.reservations import hash_of_lines
 from distinv.inventory.protocol.outcomes import State
 
@@ -35,6 +36,9 @@ FILTERING = ("ledger by location", "expired reservations", "reservations by item
 GROWING: dict[str, str] = {
     "digest": "The digest is defined as a hash of all stock.",
     "locations": "The result lists every location.",
+    "delete location": "It searches the reorder rules and the open records, but is rare.",
+    "reorders by location": "It skips the rules of other locations, one bounded page at a time.",
+    "records by item": "It skips the records without the item, one bounded page at a time.",
     "levels below": "An index of the available units would have to change with every sale.",
     "apply count and release": (
         "It searches the open reservations in memory, of which there are at most "
@@ -146,6 +150,17 @@ def operation_cases(shop: PreparedStore) -> dict[str, BaseOperation]:
         "apply count with sides": c.ApplyCountWithSides(count, True, None, ("MUG",), ()),
         "apply unchanged count": c.ApplyCountIfUnchanged(count, True, shop.open_count_version),
         "discard count": c.DiscardCount(count),
+        "expect": c.Expect(mug, "main", None, None, False, c.Metadata(reference="PO-NEW")),
+        "update order": c.Expect(mug, None, None, None, True, c.Metadata(reference="PO-MUG")),
+        "dispatch": c.Dispatch(mug, "main", "outlet", None, c.Metadata(reference="truck-new")),
+        "receive order": c.ReceiveAgainst(mug, None, "PO-MUG"),
+        "receive by reference": c.Receive(mug, "main", c.Metadata(reference="PO-MUG")),
+        "receive shipment": c.ReceiveAgainst(mug, None, "truck-MUG"),
+        "close order": c.CloseOrder("PO-MUG"),
+        "close as lost": c.CloseAsLost("truck-MUG"),
+        "close as returned": c.CloseAsReturned("truck-MUG"),
+        "backorder incoming": c.BackorderIncoming(mug, "main"),
+        "set reorder rule": c.SetReorderRule("MUG", "outlet", 5, 20, 6),
     }
 
 
@@ -182,6 +197,13 @@ def query_cases(shop: PreparedStore) -> dict[str, BaseQuery]:
         "low stock": q.LowStockQuery("", None, PAGE),
         "reorder points": q.ReorderPointsQuery("", "MUG", PAGE),
         "thresholds": q.ThresholdsQuery("MUG", PAGE),
+        "reorders": q.ReordersQuery("", None, "MUG", PAGE),
+        "reorders by prefix and location": q.ReordersQuery("MUG", "outlet", None, PAGE),
+        "reorders by location": q.ReordersQuery("", "outlet", None, PAGE),
+        "record": q.IncomingQuery("PO-MUG"),
+        "open records": q.IncomingQuery(state=IncomingState.OPEN, limit=PAGE),
+        "records": q.IncomingQuery(limit=PAGE),
+        "records by item": q.IncomingQuery(sku="MUG", limit=PAGE),
         "digest": q.DigestQuery(),
         "past level": q.PastLevelQuery("MUG", "main", early),
         "past levels": q.PastLevelListQuery(mugs, early, with_items=True),
@@ -231,6 +253,9 @@ def add_unrelated(store: InventoryStore, prefix: str, size: int) -> None:
         store.fulfill(store.reserve(order, reference=location))
         store.reserve(order, reference=location, ttl=86_400)
         store.backorder({skus[1]: 50})
+        store.expect(order, reference=f"{location}-order")
+        store.dispatch(order, "main", location, reference=f"{location}-truck")
+        store.set_reorder_point(skus[0], 5, location=location)
         count = store.open_count(location=location)
         store.record_count(count, {skus[2]: 19})
         store.apply_count(count)
@@ -247,6 +272,9 @@ def add_mugs(store: InventoryStore, clock: Clock, shop: PreparedStore) -> None:
     store.put_location("returns", sellable=False)
     store.receive({"MUG-LOW": 1}, location="returns")  # Too little to start from the low items.
     store.set_thresholds("MUG-LOW", reorder_point=5)
+    store.set_reorder_point("MUG-LOW", 5, location="outlet", multiple=6)
+    store.expect({"MUG": 50}, reference="PO-MUG")
+    store.dispatch({"MUG": 12}, "main", "outlet", reference="truck-MUG")
     store.put_item("MUG-OVERSOLD")
     store.ship({"MUG-OVERSOLD": 3}, location="outlet", happened=True)
     shop.early_us = clock.now_us + TTL_US
