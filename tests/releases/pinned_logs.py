@@ -27,6 +27,7 @@ from distinv.inventory.protocol.commands import AmendIfUnchanged, Archive, LineR
 from distinv.inventory.protocol.history import fingerprint
 from distinv.inventory.protocol.operations.reservations import hash_of_lines
 from distinv.inventory.protocol.outcomes import Accepted, decode_outcome
+from distinv.model import datetime_of
 from distinv.wire.batch import (
     ClusterSettings,
     CredentialCommand,
@@ -202,9 +203,38 @@ def second_scripted_log(protocol: int) -> list[Entry]:
     return log.entries
 
 
+def third_scripted_log(protocol: int) -> list[Entry]:
+    """Return a log of the rules that protocol 11 has changed or added, for 10 or later."""
+    log = LogWriter()
+    log.append(ClusterSettings(protocol), OpenCommand(0, "upgrade"))
+    run = log.run
+    run(OPENING)
+
+    # Protocol 11 rejects a transfer of units that a backorder needs, and a future delivery.
+    run(calls.put_location("branch"))
+    run(calls.receive({"C": 5}))
+    run(calls.backorder({"C": 4}))
+    run(calls.transfer({"C": 3}, "main", "branch"))
+    run(calls.receive({"A": 1}, occurred_at=datetime_of(log.machine.time_us + 7 * DAY_US)))
+
+    if protocol >= Since.INCOMING:
+        run(calls.expect({"A": 50, "B": 5}, reference="PO-1", supplier="Clay Works"))
+        run(calls.backorder({"A": 1_000}, at_most="incoming"))
+        delivery = run(calls.receive({"A": 30}, reference="PO-1"))
+        run(calls.reverse(delivery, {"A": 5}))
+        run(calls.close_incoming("PO-1"))
+        run(calls.dispatch({"A": 12}, "main", "branch", reference="truck-1"))
+        run(calls.receive({"A": 11}, against="truck-1"))
+        run(calls.close_incoming("truck-1", goods="lost"))
+        run(calls.set_reorder_point("A", 5, location="branch", up_to=20, multiple=6))
+    log.machine.close()
+    return log.entries
+
+
 def logs_to_pin(protocol: int) -> list[list[Entry]]:
     random_logs = [random_log(seed, protocol) for seed in range(RANDOM_LOGS)]
-    return [scripted_log(protocol), second_scripted_log(protocol), *random_logs]
+    scripts = scripted_log, second_scripted_log, third_scripted_log
+    return [*[script(protocol) for script in scripts], *random_logs]
 
 
 if __name__ == "__main__":

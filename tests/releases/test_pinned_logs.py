@@ -31,7 +31,7 @@ RULES = [
     *("ABSORBING_OVERWRITES", "REASON_AFTER_COUNT", "RECOVERY_SIGNALS"),
 ]
 """The features that change what the pinned logs store, before their protocol and from it on."""
-UNRELEASED_RULES = []
+UNRELEASED_RULES = ["TRANSFERS_SPARE_BACKORDERS", "NO_FUTURE_ARRIVALS"]
 """The same for the unreleased protocol, which has no pinned log yet."""
 
 
