@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from distinv.api.history.commands import PastEffect
+from distinv.inventory.protocol.incoming import ALL_LOCATIONS, ReorderRule
 
 
 class Subject(NamedTuple):
@@ -26,6 +27,9 @@ def mentioned_by(effect: PastEffect) -> Iterator[Subject]:
         yield Subject("location", effect.location.name)
     if effect.reorder_point is not None:
         yield Subject("item", effect.reorder_point[0])
+    if isinstance(effect.subject, ReorderRule) and effect.subject.location != ALL_LOCATIONS:
+        yield Subject("item", effect.subject.sku)
+        yield Subject("location", effect.subject.location)
     if effect.stocktake is not None:
         yield Subject("location", effect.stocktake.location)
         yield from (Subject("item", line.sku) for line in effect.stocktake.lines)

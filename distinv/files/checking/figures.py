@@ -8,7 +8,7 @@ from heapq import nlargest
 from distinv.files.checking.names import Names
 from distinv.files.checking.units import UnitConverter
 from distinv.inventory.protocol.outcomes import Accepted, LevelRow
-from distinv.model import LevelChange, Line
+from distinv.model import TRANSIT, LevelChange, Line
 
 LARGEST = 10
 """Number of level changes listed in the report."""
@@ -83,6 +83,8 @@ class Figures:
         for level in outcome.levels:
             sku = level.sku
             location = level.location
+            if location == TRANSIT:
+                continue
             change = changes.get((sku, location), 0)
             self.add(sku, location, change, change)
             self.before[location].setdefault(sku, level.on_hand - level.shortfall - change)
