@@ -1,0 +1,60 @@
+"""The rights and locations that a credential needs for orders and shipments."""
+
+import pytest
+from support.inventory.incoming_shop import send_truck
+
+from distinv import Line, calls
+from distinv.credentials import RIGHTS, make_claims
+from distinv.inventory.protocol.commands import decode_command_untrusted
+
+ONE = {"MUG": 1}
+LOCATIONS = {"main", "hamburg", "berlin"}
+NEEDS = {
+    "expect": (calls.expect(ONE, reference="PO-8"), "receive", {"main"}),
+    "update": (calls.expect(ONE, reference="PO-7", update=True), "receive", {"hamburg"}),
+    "move an order": (
+        calls.expect(ONE, reference="PO-7", location="berlin", update=True),
+        "receive",
+        {"hamburg", "berlin"},
+    ),
+    "dispatch": (calls.dispatch(ONE, "berlin", "main", reference="van"), "receive", {"berlin"}),
+    "arrive": (calls.receive(ONE, against="truck"), "receive", {"hamburg"}),
+    "elsewhere": (calls.receive(ONE, against="truck", location="berlin"), "receive", {"berlin"}),
+    "located line": (
+        calls.receive([Line("MUG", 1), Line("MUG", 1, "berlin")], against="PO-7"),
+        "receive",
+        {"hamburg", "berlin"},
+    ),
+    "close": (calls.close_incoming("PO-7"), "receive", {"hamburg"}),
+    "lost": (calls.close_incoming("truck", goods="lost"), "count", {"hamburg"}),
+    "returned": (calls.close_incoming("truck", goods="returned"), "receive", {"main"}),
+    "preorder": (calls.backorder(ONE, location="berlin", at_most="incoming"), "sell", {"berlin"}),
+}
+
+
+def assert_needs(shop, call, right, locations):
+    command = decode_command_untrusted(call.encode())
+
+    def denial(rights, allowed):
+        claims = make_claims("clerk", rights, locations=sorted(allowed))
+        return shop.machine.check_command_access(command, claims)
+
+    assert denial(right, locations) == ""
+    assert denial([other for other in RIGHTS if other != right], ())
+    for location in locations:
+        assert denial(right, LOCATIONS - {location})
+
+
+@pytest.mark.parametrize(("call", "right", "locations"), NEEDS.values(), ids=NEEDS)
+def test_call_needs_exactly_its_right_and_locations(shop, call, right, locations):
+    shop.expect({"MUG": 5}, reference="PO-7", location="hamburg")
+    send_truck(shop)
+    assert_needs(shop, call, right, locations)
+
+
+def test_reversal_needs_the_location_of_the_original_command(shop):
+    dispatch = send_truck(shop)
+    arrival = shop.receive(ONE, against="truck", location="berlin").seq
+    loss = shop.close_incoming("truck", goods="lost").seq
+    for seq, location in (dispatch, "main"), (arrival, "berlin"), (loss, "hamburg"):
+        assert_needs(shop, calls.reverse(seq), "count", {location})
