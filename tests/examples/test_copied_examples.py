@@ -18,7 +18,7 @@ from distinv.sync import InventoryClient, Till
 
 ROOT = Path(__file__).parents[2]
 EXAMPLES = ROOT / "examples"
-PROGRAMS = ["node", "async_orders", "blocking_order", "watcher", "checkout", "till"]
+PROGRAMS = ["node", "async_orders", "blocking_order", "watcher", "checkout", "till", "buying"]
 PLUGINS = {
     "lowest_id_election": "somebody_alive and 5-0.1",
     "big_machine_election": "somebody_alive and 5-0.1",
