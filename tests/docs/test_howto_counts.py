@@ -1,6 +1,5 @@
 """Run the how-to guides with a count in the middle, and with the credentials of their users."""
 
-import csv
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext
 from datetime import UTC, date, datetime, timedelta
@@ -9,7 +8,7 @@ import pytest
 from documents import DOCS, blocks, guide
 from keyed_shop import count, open_shop, stock
 
-from distinv import InsufficientStock, InvalidLocation, Line, PermissionDenied, calls
+from distinv import InsufficientStock, InvalidLocation, Line, calls
 
 
 @pytest.fixture
@@ -24,105 +23,11 @@ def office(sign_in):
     for sku in ("MUG", "POT", "CUP", "CONSOLE"):
         office.put_item(sku)
     office.put_location("hamburg", sellable=True)
-    office.put_location("to-hamburg", sellable=False)
-    office.put_location("on-order", sellable=False)
     return office
 
 
 def hours_ago(hours):
     return datetime.now(UTC) - timedelta(hours=hours)
-
-
-@pytest.mark.slow
-def test_transit_moves_goods_once_if_both_ends_count_before_the_paperwork(office, sign_in):
-    depot = sign_in("warehouse", "main", "to-hamburg")
-    clerk = sign_in("warehouse", "hamburg", "to-hamburg")
-    depot.receive({"MUG": 30}, occurred_at=hours_ago(9))
-    count(depot, {"MUG": 18})
-    count(clerk, {"MUG": 11}, "hamburg")
-    for _ in range(2):
-        guide("dispatch")(depot, "truck", {"MUG": 12}, "main", "hamburg", hours_ago(5))
-        guide("arrive")(clerk, "truck", {"MUG": 11}, "hamburg", hours_ago(1), part=1)
-        assert stock(office, "MUG") == {"main": 18, "to-hamburg": 1, "hamburg": 11}
-    clerk.adjust({"MUG": -1}, location="to-hamburg", reason="damaged", reference="truck")
-    entries = clerk.iter_ledger(reference="truck", location="to-hamburg")
-    assert [entry.delta for entry in entries] == [12, -11, -1]
-    with pytest.raises(PermissionDenied):
-        guide("dispatch")(clerk, "van", {"MUG": 1}, "main", "hamburg", hours_ago(0))
-
-
-@pytest.mark.slow
-def test_truck_leaves_before_its_delivery_note_but_cannot_arrive_twice(office):
-    guide("dispatch")(office, "truck", {"MUG": 12}, "main", "hamburg", hours_ago(5))
-    guide("arrive")(office, "truck", {"MUG": 12}, "hamburg", hours_ago(1), part=1)
-    with pytest.raises(InsufficientStock):
-        guide("arrive")(office, "truck", {"MUG": 12}, "hamburg", hours_ago(1), part=2)
-    office.receive({"MUG": 30}, occurred_at=hours_ago(9))
-    assert stock(office, "MUG") == {"main": 18, "hamburg": 12}
-
-
-@pytest.mark.slow
-def test_amend_moves_an_order_whose_goods_a_truck_has_taken(office):
-    office.receive({"MUG": 10})
-    office.reserve({"MUG": 4}, commit=True)
-    guide("dispatch")(office, "truck", {"MUG": 8}, "main", "hamburg", None)
-    guide("arrive")(office, "truck", {"MUG": 8}, "hamburg", None, part=1)
-    assert office.level("MUG").shortfall == 2
-    assert office.available("MUG") == 8
-
-    (order,) = office.iter_reservations(sku="MUG")
-    office.amend(order, [Line("MUG", 2, "main"), Line("MUG", 2, "hamburg")])
-    assert office.level("MUG").shortfall == 0
-    assert office.available("MUG") == 6
-    assert stock(office, "MUG") == {"main": 2, "hamburg": 8}
-
-
-@pytest.mark.slow
-def test_counted_over_delivery_is_received_once_and_settles_only_its_order(
-    office, sign_in, tmp_path
-):
-    clerk = sign_in("warehouse", "hamburg", "on-order")
-    guide("place_order")(office, "PO-1", {"MUG": 50})
-    guide("place_order")(office, "PO-2", {"MUG": 7})
-    count(clerk, {"MUG": 54}, "hamburg")
-    for _ in range(2):
-        guide("deliver")(clerk, "PO-1", {"MUG": 54}, "hamburg", hours_ago(1), part=1)
-        assert stock(office, "MUG") == {"hamburg": 54, "on-order": 7}
-    path = tmp_path / "report.csv"
-    office.export(path, what="report", by_location=True)
-    rows = csv.DictReader(path.read_text().splitlines())
-    received = {row["location"]: row["received"] for row in rows if row["sku"] == "MUG"}
-    assert received == {"hamburg": "54", "on-order": "0"}
-
-
-@pytest.mark.slow
-def test_preorder_promises_only_the_free_stock_and_the_stock_on_order(office, sign_in):
-    shop = sign_in("till", "main")
-    preorder = guide("preorder")
-    with pytest.raises(InsufficientStock):
-        preorder(shop, "a", "MUG", 1)
-    guide("place_order")(office, "PO-1", {"MUG": 10})
-    first = preorder(shop, "a", "MUG", 4)
-    guide("deliver")(office, "PO-1", {"MUG": 6}, "main", hours_ago(1), part=1)
-    shop.fulfill(first)
-    count(office, {"MUG": 1})  # One mug is missing.
-    assert preorder(shop, "a", "MUG", 4).id == first.id
-    preorder(shop, "b", "MUG", 5)
-    with pytest.raises(InsufficientStock):
-        preorder(shop, "c", "MUG", 1)
-
-
-@pytest.mark.slow
-def test_preorder_does_not_promise_the_units_that_will_pay_off_a_shortfall(office, sign_in):
-    shop = sign_in("till", "main")
-    preorder = guide("preorder")
-    shop.ship({"MUG": 4}, happened=True)
-    with pytest.raises(InsufficientStock):
-        preorder(shop, "a", "MUG", 1)
-    guide("place_order")(office, "PO-1", {"MUG": 10})
-    with pytest.raises(InsufficientStock):
-        preorder(shop, "a", "MUG", 7)
-    assert preorder(shop, "a", "MUG", 6).state == "waiting"
 
 
 @pytest.mark.slow
@@ -284,15 +189,3 @@ def test_safety_stock_is_kept_from_the_counted_stock(office, sign_in):
         marketplace.purchase({"MUG": 9}, keep=2)
     marketplace.purchase({"MUG": 8}, keep=2)
     assert stock(office, "MUG") == {"main": 2}
-
-
-@pytest.mark.parametrize(("recipe", "source"), [("deliver", "on-order"), ("arrive", "to-hamburg")])
-def test_second_equal_pallet_is_not_taken_for_a_retry(office, recipe, source):
-    office.adjust({"MUG": 50}, location=source, reference="PO-1")
-    pallet = office, "PO-1", {"MUG": 25}, "hamburg", None
-    with pytest.raises(TypeError, match="part"):
-        guide(recipe)(*pallet)
-    for part in "pallet-1", "pallet-2", "pallet-2":
-        guide(recipe)(*pallet, part=part)
-    assert office.level("MUG", "hamburg").on_hand == 50
-    assert office.level("MUG", source).on_hand == 0

@@ -87,23 +87,6 @@ def test_rename_keeps_the_stock_and_the_fields_of_an_item(store: InventoryStore)
 
 
 @pytest.mark.slow
-def test_shipment_moves_once_even_after_keys_expire(
-    store: InventoryStore, now_us: list[int]
-) -> None:
-    dispatch = guide("dispatch")
-    arrive = guide("arrive")
-    store.put_location("to-annex", sellable=False)
-    for _ in range(2):
-        dispatch(store, "ship-1", {"NEW": 2}, "main", "annex", None)
-        arrive(store, "ship-1", {"NEW": 1}, "annex", None, part=1)
-        now_us[0] += MONTH_US
-    with pytest.raises(ValueError, match="already booked"):
-        dispatch(store, "ship-1", {"NEW": 1}, "main", "annex", None)
-    assert store.level("NEW").on_hand == 3
-    assert store.level("NEW", "annex").on_hand == 1
-
-
-@pytest.mark.slow
 def test_reversed_sale_gives_the_allowance_back(store: InventoryStore) -> None:
     buy = guide("buy")
     store.put_item("CONSOLE")

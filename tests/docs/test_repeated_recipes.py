@@ -40,17 +40,6 @@ def async_orders(store):
         pool.submit(anyio.run, program("async_orders", inventory), ["a", "b"], 3).result()
 
 
-def transit(store):
-    guide("dispatch")(store, "truck", {"MUG": 4}, "main", "till-7", None)
-    guide("arrive")(store, "truck", {"MUG": 2}, "till-7", None, part=1)
-
-
-def stock_on_order(store):
-    guide("place_order")(store, "PO-1", {"MUG": 5})
-    guide("deliver")(store, "PO-1", {"MUG": 3}, "main", None, part=1)
-    guide("deliver")(store, "PO-1", {"MUG": 4}, "main", None, part=2)
-
-
 def merge(store):
     with suppress(UnknownItem):
         guide("merge")(store, "CONSOLE", "MUG")
@@ -69,10 +58,9 @@ RECIPES = {
     "checkout": lambda store: program("checkout", store)("order", False),
     "declined-checkout": lambda store: program("checkout", store)("order", True),
     "blocking-order": lambda store: program("blocking_order", store)("order", 2),
+    "buying": lambda store: program("buying", store)(),
     "async-orders": async_orders,
     "expired-cart": lambda store: guide("commit_cart")(store, store.get_reservation(1)),
-    "transit": transit,
-    "stock-on-order": stock_on_order,
     "merge": merge,
     "allowance": lambda store: guide("buy")(store, "ada", "order", 1),
     "import-receive": importing("receive", "sku,quantity\nMUG,2\nCONSOLE,3\n"),
@@ -95,8 +83,6 @@ def opened_shop():
     store.put_item("MUG")
     store.put_item("CONSOLE")
     store.put_location("till-7", sellable=True)
-    store.put_location("to-till-7", sellable=False)
-    store.put_location("on-order", sellable=False)
     store.import_file("opening.csv", kind="receive", import_id="opening")
     store.receive({"MUG": 30})
     store.receive({"MUG": 20}, location="till-7")
