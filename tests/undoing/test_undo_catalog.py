@@ -93,3 +93,9 @@ def test_undo_of_an_edit_does_not_bring_back_an_item_that_was_deleted_since(shop
     shop.delete_item("TEA")
     assert results(undo(shop, seq)) == ["nothing to undo"]
     assert "TEA" not in skus(shop)
+
+
+def test_listing_restores_a_unit_although_a_longer_sku_has_stock(shop):
+    shop.put_item("MU")
+    seq = shop.put_item("MU", unit="kg").version
+    assert results(undo(shop, seq, is_listing=True)) == ["undone"]
