@@ -8,7 +8,7 @@ from typing import NamedTuple
 from starlette.responses import Response
 
 from distinv.errors import DistinvError, Unavailable
-from distinv.model import Item, LedgerEntry
+from distinv.model import TRANSIT, Item, LedgerEntry
 from distinv.web.page import header
 from distinv.web.page.chart import curve_of
 from distinv.web.page.kits import in_parts, kits_with
@@ -45,6 +45,8 @@ async def _show(visit: Visit) -> Response:
     shortage = copy.shortage(item.sku, visit.location)
     kept_at = {level.location for level in levels}
     stocks = {name: stock_of(copy, item, name) for name in visit.all_locations() if name in kept_at}
+    if copy.level(item.sku, TRANSIT).on_hand:
+        stocks[TRANSIT] = stock_of(copy, item, TRANSIT)
     quantities = [(each.version, each.available) for each in levels]
     reorder_point = copy.reorder_points.get(item.sku)
     part_stocks = [stock_of(copy, visit.item(sku), visit.location) for sku in item.components]

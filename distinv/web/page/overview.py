@@ -62,6 +62,7 @@ class OverviewRow(NamedTuple):
     reorder_point: int | None
     unsellable: int
     """The part of `on_hand` that is at locations that are not sellable."""
+    incoming: int
 
 
 def routes() -> list[PageRoute]:
@@ -240,4 +241,5 @@ def stock_of(copy: StockCopy, item: Item, location: str) -> OverviewRow:
         copy.available(item.sku),
         copy.reorder_points.get(item.sku),
         sum(level.on_hand for level in levels if not copy.is_sellable(level.location)),
+        sum(level.incoming for level in levels),
     )
