@@ -127,6 +127,14 @@ def translate(text: str, catalog: Mapping[str, str]) -> str:
     return catalog.get(text.template, text.template).format(*text.arguments, **values)
 
 
+def respelled(templates: Iterable[str], spellings: Mapping[str, str]) -> dict[str, str]:
+    """Return a catalog for `translate` that replaces some words in these templates."""
+    catalog = {template: template for template in templates}
+    for word, spelling in spellings.items():
+        catalog = {template: text.replace(word, spelling) for template, text in catalog.items()}
+    return catalog
+
+
 def with_paths(text: str, shown_as: Callable[[str], str]) -> str:
     """Return a message in which each value named `path` is replaced by `shown_as(path)`."""
     if not isinstance(text, Message):

@@ -3,7 +3,7 @@
 import dataclasses
 import json
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping
-from datetime import datetime
+from datetime import date, datetime
 from decimal import Decimal
 from functools import cache
 from inspect import signature
@@ -157,7 +157,7 @@ def plain(value: Any) -> Any:
         return [plain(part) for part in value]
     if isinstance(value, frozenset):
         return sorted(value)
-    if isinstance(value, datetime):
+    if isinstance(value, date):
         return value.isoformat()
     return str(value) if kind is Decimal else value
 

@@ -18,11 +18,12 @@ def _add_running(commands: Commands) -> None:
 
 def _add_stock(commands: Commands) -> None:
     from distinv.cli.files import commands as files
-    from distinv.cli.inventory import catalog, counts, stock, undo
+    from distinv.cli.inventory import catalog, counts, incoming, stock, undo
 
     catalog.add_items(commands)
     catalog.add_locations(commands)
     stock.add_to(commands)
+    incoming.add_to(commands)
     undo.add_to(commands)
     catalog.add_reorder_point(commands)
     counts.add_to(commands)

@@ -6,6 +6,7 @@ from distinv._util.messages import (
     FINISH_ADVICE,
     RESOLVE_ADVICE,
     default_text,
+    respelled,
     text_of,
     translate,
 )
@@ -22,6 +23,7 @@ from distinv.errors import (
     ReservationExpired,
     Unavailable,
     UnknownCount,
+    UnknownIncoming,
     UnknownItem,
     UnknownLocation,
     UnknownReservation,
@@ -39,9 +41,23 @@ _ADVICE: dict[type[DistinvError], str] = {
     ReservationExpired: "the reserved units were released; create a new reservation",
     UnknownReservation: "list reservations with `distinv reservations`",
     UnknownCount: "list stocktakes with `distinv count list`",
+    UnknownIncoming: "list them with `distinv incoming list --state all`",
     CountBelowCommitted: "recount the items, or release their committed reservations",
 }
 """Advice for command-line users, by error type."""
+_SPELLINGS = {
+    "happened=True": "--happened",
+    "update=True": "--update",
+    "`against`": "--against",
+    "`goods`": "--goods",
+    "but occurred_at": "but --occurred-at",
+    "up_to or multiple": "--up-to or --multiple",
+    "up_to": "--up-to",
+    "close_incoming": "incoming close",
+    "needs a reference": "needs a --reference",
+    "they are lost, or have returned": "they are lost or have returned, with --goods",
+}
+"""The options and commands for the Python names in the servers' rejections."""
 
 
 class ServerStopped(DistinvError):
@@ -91,6 +107,7 @@ def _own_templates() -> dict[str, str]:
     from distinv.inventory.protocol.rejections import Reason  # The command line starts without it.
 
     return {
+        **respelled([reason.template for reason in Reason], _SPELLINGS),
         # `main` adds how to repeat the command.
         default_text(OutcomeUnknown): "The command may have been applied.",
         RESOLVE_ADVICE.template: "",

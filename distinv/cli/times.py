@@ -3,7 +3,7 @@
 import argparse
 import calendar
 import re
-from datetime import datetime, time
+from datetime import date, datetime, time
 
 from distinv._util.times import (
     DAY_END,
@@ -50,6 +50,13 @@ def exact_time(text: str) -> datetime:
     A date alone would not say whether a movement came before or after a count on that day.
     """
     return _time(text, None, "not a date with a time of day,")
+
+
+def day(text: str) -> date:
+    try:
+        return date.fromisoformat(text)
+    except ValueError:
+        raise argparse.ArgumentTypeError(f"{text!r} is not a date such as 2026-01-31") from None
 
 
 def _seq_or_time(text: str, date_means: time) -> int | datetime:

@@ -208,9 +208,9 @@ def _operation_routes(
 
 
 def _pattern(path: str) -> str:
-    """Return the Starlette pattern for a path, allowing slashes in a trailing SKU or name."""
+    """Return the Starlette pattern for a path, allowing slashes in a reference or a last name."""
     if not path.endswith("}"):
-        return path
+        return path.replace("{reference}", "{reference:path}")
     last_parameter = path.rpartition("{")[2].removesuffix("}")
     if last_parameter in (*NUMBERS, "shop"):  # A slash after a shop starts an order number.
         return path

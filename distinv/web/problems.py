@@ -11,6 +11,7 @@ from distinv._util.messages import (
     FINISH_ADVICE,
     RESOLVE_ADVICE,
     default_text,
+    respelled,
     set_text,
     text_of,
     translate,
@@ -19,7 +20,15 @@ from distinv.errors import DistinvError, OutcomeUnknown, StaleVersion, UnknownIt
 from distinv.http_errors import RETRY_AFTER_S, make_problem, problem_of
 from distinv.inventory.protocol.rejections import Reason
 
+_SPELLINGS = {
+    "happened=True": '`"happened": true`',
+    "update=True": '`"update": true`',
+    "expect or dispatch": "POST /expect or /dispatch",
+    "dispatch, receive or close_incoming": "POST /dispatch, /receive or /incoming/REFERENCE/close",
+    "they are lost, or have returned": "they are `lost` or `returned`, with `goods`",
+}
 _OWN_TEMPLATES = {
+    **respelled([reason.template for reason in Reason], _SPELLINGS),
     default_text(UnknownItem): "The item does not exist. Create it with PUT /items/SKU first.",
     default_text(UnknownLocation): (
         "The location does not exist. Create it with PUT /locations/NAME first."

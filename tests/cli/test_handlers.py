@@ -17,8 +17,8 @@ from distinv.cli.main import make_parser
 
 INDIRECT = {
     "fulfill": "`fulfill` sends it through `execute`",
-    "set_thresholds": "`reorder-point` sends it through `execute`",
-    "set_reorder_point": "`reorder-point`",
+    "set_thresholds": "`reorder-point`",
+    "set_reorder_point": "`reorder-point` sends it through `execute`",
     "purchase": "`ship --reason sold`",
     "set_on_hand": "`import --kind set`",
     "get_reorder_point": "`export --what items`",
@@ -92,6 +92,8 @@ def words_for(action, number):
         value = next(each for each in action.choices if each != action.default)
     elif action.dest in ("occurred_at", "since"):
         value = f"2026-01-0{number}T08:00"
+    elif action.dest == "due":
+        value = f"2026-01-0{number}"
     else:
         value = f"A={number}" if "=" in (action.metavar or "") else str(number)
     return [*action.option_strings[:1], value]

@@ -58,6 +58,9 @@ TABLES = {
     "backorder": ("backorder", "{}=1", "--location", "{}", "--reference", "{}"),
     "reservations": ("reservations", "--reference", "{}"),
     "low-stock": ("low-stock",),
+    "reorders": ("reorders",),
+    "expect": ("expect", "{}=1", "--reference", "order {}", "--supplier", "{}", "--update"),
+    "incoming": ("incoming", "list", "--sku", "{}"),
     "ledger": ("ledger", "--reference", "{}"),
     "watch": ("watch", "--after", "0", "--limit", "1", "--prefix", "{}"),
 }
@@ -105,6 +108,7 @@ OF_TESTS = {"simulate", "torture", "demo"}
 def test_sanitizing_tests_account_for_every_command(distinv: CommandLine) -> None:
     commands = re.findall(r"^  (\w[\w-]*)", distinv("--help").out, re.MULTILINE)
     known = {*TABLES, *BY_NUMBER, *NO_NAMES, *OF_SERVERS, *OF_TESTS, "top", "shortfalls", "undo"}
+    known.add("dispatch")  # It prints the same receipt as `transfer`.
     assert known == set(commands)
 
 

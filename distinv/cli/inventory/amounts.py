@@ -21,6 +21,8 @@ if TYPE_CHECKING:
 _QUANTITY_COLUMNS = frozenset(
     {"on_hand", "reserved", "committed", "waiting", "available", "shortfall", "reorder_point"}
     | {"delta", "on_hand_after", "quantity", "fulfilled", "open", "expected", "counted", "variance"}
+    | {"incoming", "in_transit", "projected", "uncovered", "received", "outstanding"}
+    | {"up_to", "multiple", "suggested"}
 )
 _NOTES_MAX = 10
 

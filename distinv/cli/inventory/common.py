@@ -31,6 +31,13 @@ def add_command(
     return parser
 
 
+def add_steps(commands: Commands, name: str, text: str) -> Commands:
+    """Add a command that has subcommands. `text` is its one-line help."""
+    parser = commands.add_parser(name, help=text, description=text[:1].upper() + text[1:] + ".")
+    steps: Commands = parser.add_subparsers(title="steps", required=True, help="the step to run")
+    return steps
+
+
 def add_metadata(parser: argparse.ArgumentParser) -> None:
     """Add the options for a command's metadata."""
     parser.add_argument("--reason", help="reason for the change, such as sold, returned or damaged")
@@ -90,6 +97,12 @@ def add_smallest_unit(parser: argparse.ArgumentParser) -> None:
         help="read quantities in the item's smallest unit, so that FLOUR=25 is 25 g; otherwise, "
         "write FLOUR=25kg or FLOUR=25.0 for an item with decimals",
     )
+
+
+def add_route(parser: argparse.ArgumentParser) -> None:
+    for option, end in ("--from", "source"), ("--to", "destination"):
+        text = f"{end} location"
+        parser.add_argument(option, dest=end, metavar="LOCATION", required=True, help=text)
 
 
 def add_sourcing(parser: argparse.ArgumentParser) -> None:

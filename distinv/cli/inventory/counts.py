@@ -14,6 +14,7 @@ from distinv.cli.inventory.common import (
     add_local,
     add_metadata,
     add_smallest_unit,
+    add_steps,
 )
 from distinv.cli.inventory.handlers import call, lists, sends
 from distinv.cli.inventory.tables import LEVEL_COLUMNS, show, show_receipt
@@ -39,10 +40,7 @@ _LINE_COLUMNS = (
 
 
 def add_to(commands: Commands) -> None:
-    text = "run a stocktake without stopping sales"
-    steps: Commands = commands.add_parser(
-        "count", help=text, description=text[:1].upper() + text[1:] + "."
-    ).add_subparsers(title="steps", required=True, help="the step to run")
+    steps = add_steps(commands, "count", "run a stocktake without stopping sales")
     opened = add_command(
         steps, "open", sends("open_count", _show_opened), "start a stocktake of one location"
     )

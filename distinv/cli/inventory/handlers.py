@@ -112,11 +112,11 @@ def rows_to_read(options: argparse.Namespace) -> int:
     return limit + 1 if limit else sys.maxsize
 
 
-def read_pages(options: argparse.Namespace, method: str) -> Page[Any]:
+def read_pages(options: argparse.Namespace, method: str, **more: Any) -> Page[Any]:
     """Return the last page of a paged method, with all rows up to `rows_to_read`."""
     from attrs import evolve
 
-    arguments = arguments_of(options, method)
+    arguments = arguments_of(options, method) | more
     del arguments["limit"]
     limit = rows_to_read(options)
 

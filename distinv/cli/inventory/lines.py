@@ -120,7 +120,7 @@ def _quantity(line: TypedLine, item: Item | None) -> int:
 def _check_limits(options: argparse.Namespace, item: Item) -> None:
     """Refuse `--keep 2` beside `FLOUR=5kg`, where it would mean 2 g."""
     for option, name in ("--keep", "keep"), ("--at-most", "at_most"):
-        if item.scale and getattr(options, name, None):
+        if item.scale and getattr(options, name, None) not in (None, 0, "incoming"):
             raise InvalidQuantity(
                 f"{option} is in the smallest unit, and {item.sku} has decimals: pass "
                 "--smallest-unit, and write all quantities in that unit"

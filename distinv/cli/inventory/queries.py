@@ -35,6 +35,15 @@ _LEDGER_COLUMNS = (
     "note",
     "occurred_at",
 )
+_REORDER_COLUMNS = (
+    "sku",
+    "reorder_point",
+    "up_to",
+    "multiple",
+    "incoming",
+    "projected",
+    "suggested",
+)
 
 
 def add_levels(commands: Commands) -> None:
@@ -103,7 +112,10 @@ def _add_shortages(commands: Commands) -> None:
         "list goods that are sold, but not in the books",
     )
     short.add_argument("--location", help="show only this location (default: all locations)")
-    for parser in (low, short):
+    suggestions = lists("list_reorders", "reorders", _REORDER_COLUMNS)
+    reorders = add_command(commands, "reorders", suggestions, "list the quantities to order now")
+    reorders.add_argument("--location", help="use this location's points (default: whole items)")
+    for parser in (low, reorders, short):
         parser.add_argument("--prefix", default="", help="only SKUs that start with this prefix")
         add_limit(parser)
         add_local(parser)

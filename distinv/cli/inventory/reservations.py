@@ -79,12 +79,16 @@ def _add_orders(commands: Commands) -> None:
     backorder.add_argument("--location", default="main", help="location of the stock")
     backorder.add_argument(
         "--at-most",
-        metavar="N",
-        type=row_count,
-        help="maximum units of each SKU that may wait at the location, including other orders "
-        "(default: no limit)",
+        metavar="N|incoming",
+        type=_cap,
+        help="maximum units of each SKU that may wait at the location, including other orders; "
+        "`incoming` allows what the stock and the incoming goods cover (default: no limit)",
     )
     add_metadata(backorder)
+
+
+def _cap(text: str) -> int | str:
+    return text if text == "incoming" else row_count(text)
 
 
 def _add_changes(commands: Commands) -> None:

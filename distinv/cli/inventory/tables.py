@@ -24,6 +24,10 @@ LEVEL_COLUMNS = (
     "available",
     "version",
     "shortfall",
+    "incoming",
+    "in_transit",
+    "projected",
+    "uncovered",
 )
 _RESERVATION_COLUMNS = (
     "id",
@@ -42,6 +46,7 @@ _OPTIONAL_COLUMNS = frozenset(
     {
         "waiting",
         "shortfall",
+        "in_transit",
         "superseded",
         "barcodes",
         "components",
@@ -52,6 +57,8 @@ _OPTIONAL_COLUMNS = frozenset(
     }
 )
 """Columns that `show` prints only if a row has a value for them."""
+_INCOMING_COLUMNS = frozenset({"incoming", "projected", "uncovered"})
+"""Columns that a table of levels has only if goods are incoming."""
 _OPEN_STATES = ("held", "committed", "waiting")
 
 
@@ -71,6 +78,8 @@ def show(
     if options.json:
         print_json(value)
     else:
+        if columns is LEVEL_COLUMNS and not any(getattr(row, "incoming", 0) for row in rows):
+            columns = [name for name in columns if name not in _INCOMING_COLUMNS]
         columns = [
             name
             for name in columns

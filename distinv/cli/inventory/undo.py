@@ -30,7 +30,8 @@ def add_to(commands: Commands) -> None:
         "the command only lists what it would do. Whatever it cannot put right is listed with its "
         "remedy, and the exit status is then 1. An interrupted run can be repeated.",
     )
-    parser.add_argument("seqs", metavar="SEQ", nargs="*", type=count, help="a command to undo")
+    text = "a command to undo (default: all that the options select)"
+    parser.add_argument("seqs", metavar="SEQ", nargs="*", type=count, help=text)
     parser.add_argument(
         "--since",
         metavar="SEQ|TIME",

@@ -21,6 +21,7 @@ from distinv.model import (
     Change,
     Count,
     CountLine,
+    Incoming,
     Item,
     LedgerEntry,
     Level,
@@ -28,6 +29,7 @@ from distinv.model import (
     LowStock,
     Page,
     Receipt,
+    Reorder,
     Reservation,
 )
 
@@ -105,6 +107,8 @@ def _key(sku: str, owner: object) -> EntryKey:
     match owner:
         case LedgerEntry():
             return EntryKey(owner.seq, sku, owner.location, owner.delta, owner.on_hand_after)
+        case Incoming(version=seq):
+            return EntryKey(seq + 1, sku, MAIN, 0, 0)
         case Level(as_of=seq) | Reservation(version=seq) | Count(version=seq) | Change(seq=seq):
             if seq:
                 return EntryKey(seq + 1, sku, MAIN, 0, 0)
@@ -116,11 +120,11 @@ def _keys(result: object) -> Iterator[EntryKey]:
     match result:
         case str():
             yield _key(result, None)
-        case Level() | LedgerEntry() | LowStock() | CountLine() | Line():
+        case Level() | LedgerEntry() | LowStock() | Reorder() | CountLine() | Line():
             yield _key(result.sku, result)
         case Reservation():
             yield from (_key(line.sku, result) for line in (*result.lines, *result.fulfilled))
-        case Count():
+        case Count() | Incoming():
             yield from (_key(line.sku, result) for line in result.lines)
         case Change():
             signals = [subject for subject in result.subjects if isinstance(subject, LowStock)]

@@ -193,19 +193,23 @@ def _about_level(change: Change, line: ChangeLine, item: Item | None) -> str:
                 parts.append(f"{for_output(item, each.quantity)} fulfilled")
     if line.waiting:
         parts.append(f"{for_output(item, line.waiting)} waiting")
+    if line.incoming:
+        parts.append(f"{for_output(item, line.incoming)} incoming")
     if line.shortfall:
         parts.append(f"{for_output(item, line.shortfall)} sold, but not in the books")
     return ", ".join(parts)
 
 
 def _about(subject: object, item: Item | None = None) -> str:
-    from distinv.model import Count, Item, Location, LowStock, Reservation
+    from distinv.model import Count, Incoming, Item, Location, LowStock, Reservation
 
     match subject:
         case Reservation(id=number):
             return f"reservation {number}"
         case Count(id=number, location=location):
             return f"stocktake {number} at {location}"
+        case Incoming(reference=reference, source=source, state=state):
+            return f"{'shipment' if source else 'purchase order'} {reference} ({state})"
         case Item(name=name) | Location(name=name):
             return name
         case LowStock(reorder_point=point):

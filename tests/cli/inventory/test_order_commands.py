@@ -169,7 +169,7 @@ def test_items_are_found_by_barcode(shop: CommandLine) -> None:
         (("fulfill",), "required: ID\n"),
         (("fulfill", "1", "a=1,25"), "or an amount such as 1.25kg"),
         (("fulfill", "1", "a=1@"), "has no location after the @"),
-        (("reorder-point", "a=1@berlin"), "covers all locations; omit @berlin"),
+        (("reorder-point", "a=1@berlin"), "omit @berlin, and name the location with --location"),
         (("reserve", "a=1", "--commit", "--ttl", "1h"), "not allowed with argument --commit"),
         (("ship", "a=1", "--location", "main", "--locations", "b"), "not allowed with"),
         (("ship", "a=1", "--locations", ""), "is not a list of names"),

@@ -17,9 +17,12 @@ _PARTS = {
     "what": "levels",
     "shop": "web",
     "order": "7",
+    "reference": "PO-7",
 }
 _BODIES = {
+    "dispatch": {"lines": {"MUG": 1}, "source": "main", "destination": "back", "reference": "van"},
     "execute": {"ops": [{"op": "ship", "lines": {"MUG": 1}}]},
+    "expect": {"lines": {"MUG": 1}, "reference": "PO-7", "due": "2027-02-01"},
     "put_checkout": {"state": "placed", "lines": {"MUG": 1}},
     "remove_from_count": {"skus": ["MUG"]},
     "set_on_hand": {"on_hand": 9, "force": True},

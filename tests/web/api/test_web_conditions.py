@@ -33,6 +33,7 @@ async def call():
 
 @pytest.mark.slow
 async def test_no_route_ignores_a_failing_precondition(call):
+    await call("POST", "/expect", {"lines": {"MUG": 1}, "reference": "PO-7"})
     requests = [(each.method, path, value) for each, path, value in every_request()]
     for route in call.app.routes[len({each.path for each, _, _ in every_request()}) :]:
         requests.append((min(route.methods), f"{route.path}?sku=MUG&id=1&seq=3", None))

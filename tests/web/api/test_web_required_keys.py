@@ -11,6 +11,8 @@ ALWAYS = {
     **dict.fromkeys(["/receive", "/ship", "/purchase", "/adjust"], ONE),
     **dict.fromkeys(["/reservations", "/backorders", "/reservations/{id}/fulfill"], ONE),
     "/transfer": ONE | {"source": "main", "destination": "annex"},
+    "/expect": ONE | {"reference": "PO-7"},
+    "/dispatch": ONE | {"source": "main", "destination": "annex", "reference": "truck-3"},
     "/reverse/{seq}": ONE,
     "/execute": {"ops": [{"op": "ship"} | ONE]},
 }
@@ -23,11 +25,12 @@ SOMETIMES = {
 
 @pytest.fixture
 async def stocked(call):
-    """The `call` fixture, with a second location, reservation 1 and stocktake 1."""
+    """The `call` fixture, with a second location, reservation 1, stocktake 1 and order PO-1."""
     await call("PUT", "/locations/annex", {})
     await call("POST", "/receive", {"lines": {"MUG": 5}})
     await call("POST", "/reservations", {"lines": {"MUG": 3}})
     await call("POST", "/counts", {})
+    await call("POST", "/expect", ONE | {"reference": "PO-1"})
     return call
 
 
@@ -51,6 +54,7 @@ async def test_repeatable_post_needs_no_idempotency_key(stocked):
         ("/reservations/1/commit", {}),
         ("/reservations/1/release", {}),
         ("/counts/1/record", {"lines": {"MUG": 4}}),
+        ("/incoming/PO-1/close", {}),
     ):
         for _ in range(2):
             assert (await stocked("POST", path, body, idempotency_key=None)).status == 200, path
