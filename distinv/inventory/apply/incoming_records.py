@@ -135,7 +135,7 @@ def _store(
         transaction.add_undo(table.put_level, cell, IncomingUnits(cell.incoming, cell.in_transit))
         in_transit = cell.in_transit + delta if row.is_shipment else cell.in_transit
         table.put_level(cell, IncomingUnits(cell.incoming + delta, in_transit))
-    transaction.add_undo(table.put, row.reference, table.get(row.reference))
+    transaction.add_undo(table.put, row.reference, table.stored(row.reference))
     table.put(row.reference, row)
     transaction.weight += len(row.lines) // _COPIED_LINES_PER_WEIGHT
     return list(changes)

@@ -46,8 +46,10 @@ def _set_reorder_rule(transaction: Transaction, operation: SetReorderRule) -> No
     sku = operation.sku
     if operation.location is None:
         _set_thresholds(transaction, SetThresholds(sku, operation.point, operation.about))
-    elif transaction.tables.level(sku, operation.location).item.components:
-        raise OperationRejected(Reason.KIT_WITH_REORDER_POINT, sku)
+    else:
+        item = transaction.tables.level(sku, operation.location).item
+        if item.components and operation.point is not None:
+            raise OperationRejected(Reason.KIT_WITH_REORDER_POINT, sku)
     key = sku, operation.location or ALL_LOCATIONS
     before = transaction.tables.rules.get(key) or ReorderRule(*key, point=None)
     up_to = before.up_to if operation.up_to is None else operation.up_to

@@ -74,8 +74,8 @@ def payload_hash(command: Command) -> bytes:
         tag, has_lines, location_field, names = _layout_of(type(operation))
         part: list[object] = [tag, about.reason, about.reference]
         if has_lines:
-            location = getattr(operation, location_field) if location_field else ""
-            part.append(_sums(operation.lines, location))  # type: ignore[attr-defined]
+            location = getattr(operation, location_field) if location_field else None
+            part.append(_sums(operation.lines, location or ""))  # type: ignore[attr-defined]
         for name in names:
             value = getattr(operation, name)
             # A retry may list an item's attributes in another order.
