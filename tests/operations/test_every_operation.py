@@ -25,11 +25,21 @@ from distinv.credentials import RIGHTS, make_claims
 from distinv.inventory.permissions import check_read
 from distinv.inventory.protocol import declarations as d
 from distinv.inventory.protocol import queries
-from distinv.inventory.protocol.commands import NO_METADATA, Command, Kind, Metadata, SetMemo
+from distinv.inventory.protocol.commands import (
+    NO_METADATA,
+    CloseAsLost,
+    Command,
+    Dispatch,
+    Expect,
+    Kind,
+    Metadata,
+    SetMemo,
+    SetReorderRule,
+)
 from distinv.inventory.protocol.history import LATE_KINDS, ledger_rows
 from distinv.inventory.protocol.outcomes import CountRow, ReservationRow
 from distinv.methods.async_inventory import AsyncInventory
-from distinv.model import EPOCH, Reservation
+from distinv.model import EPOCH, TRANSIT, Reservation
 from distinv.partitions.routing import partition_number
 from distinv.testing import MemoryCluster, jumping_clock
 from distinv.testing.reference.model import OPENING, ReferenceModel, build
@@ -37,10 +47,13 @@ from distinv.testing.reference.operations import COMMANDS as MODELLED
 from distinv.testing.reference.operations import QUERIES, Draw
 from distinv.web import make_app
 from distinv.web.app import OPERATIONS
+from distinv.wire.versions import Since
 
-COMMANDS = [name for name in calls.BUILDERS if name not in ("execute", "set_reorder_point")]
-"""`set_thresholds` covers `set_reorder_point`, which it calls."""
+COMMANDS = [name for name in calls.BUILDERS if name not in ("execute", "set_thresholds")]
+"""`set_reorder_point` covers `set_thresholds`, which is another name for it."""
 ROUTES = {each.name: each for each in OPERATIONS}
+RARE_FORMS = [each for each, since in d.OPERATION_SINCE.items() if since >= Since.INCOMING]
+"""These need an example of their own, because most of them need an earlier record."""
 LOCATIONS = ["main", "back", "hidden"]
 MANUAL = Path(__file__).parents[2] / "docs" / "reference/commands.md"
 
@@ -56,13 +69,22 @@ def anyio_backend():
 def examples(name):
     """Return sequences of accepted commands that each end with a `name` command."""
     assert name in MODELLED, f"add {name} to the model in testing/reference/"
-    found = []
-    for seed in range(12):
-        model = ReferenceModel()
-        for step in OPENING:
-            model.execute([step])
-        found.append([*OPENING, *model.example(name, Draw(Random(seed), ttls=(600,)))])
+    found = [example(name, seed) for seed in range(12)]
+    draw, state = Draw(Random(0)), ReferenceModel().state
+    for _ in range(100):
+        form = type(operation_of([(name, draw.arguments(name, state))]))
+        if form in RARE_FORMS and sum(type(operation_of(steps)) is form for steps in found) < 3:
+            found.append(example(name, len(found), form))
     return found
+
+
+def example(name, seed, form=d.BaseOperation):
+    model = ReferenceModel()
+    for step in OPENING:
+        model.execute([step])
+    draw = Draw(Random(seed), ttls=(600,))
+    steps = model.example(name, draw, lambda step: isinstance(operation_of([step]), form))
+    return [*OPENING, *steps]
 
 
 def route_of(name):
@@ -128,6 +150,8 @@ def test_command_requires_exactly_the_permission_it_declares(name):
 def changed_locations(record):
     found = set()
     for effect in record.effects:
+        if effect.kind == Kind.REVISE_INCOMING:  # Only the movement that follows needs a right.
+            continue
         found |= {line.location for line in effect.lines}
         if isinstance(effect.subject, ReservationRow):
             found |= {location for _, location, _ in effect.subject.lines}
@@ -141,6 +165,8 @@ def checked_locations(steps, store):
     name, arguments = steps[-1]
     if name == "reverse" and "location" not in arguments:
         return changed_locations(store.machine._tables.ledger.record(arguments["seq"]))
+    if name == "close_incoming" and arguments["goods"] == "lost":
+        return {store.get_incoming(arguments["incoming"]).location}
     if name in ("amend", "fulfill", "release"):
         named = {line.location for line in getattr(operation_of(steps), "lines", ())}
         if name == "amend" or not named or None in named:
@@ -196,10 +222,12 @@ def late_changes(steps):
     with store_after(steps[:-1]) as store:
 
         def stock():
-            return {(at.sku, at.location): at.on_hand for at in store.iter_levels() if at.on_hand}
+            levels = [at for at in store.iter_levels() if at.location != TRANSIT]
+            return {(at.sku, at.location): at.on_hand for at in levels if at.on_hand}
 
         before = stock()
-        for item, place in product(store.list_items(), store.list_locations()):
+        countable = [place for place in store.list_locations() if place.name != TRANSIT]
+        for item, place in product(store.list_items(), countable):
             on_hand = before.get((item.sku, place.name), 0)
             store.set_on_hand(item.sku, on_hand, location=place.name, force=True, reason="count")
         if hasattr(operation, "count") and hasattr(operation, "if_version"):
@@ -226,7 +254,9 @@ def test_operation_may_be_late_exactly_if_it_declares_so(declared):
     own = [at for name in COMMANDS for at in examples(name) if type(operation_of(at)) is declared]
     results = list(filter(None, map(late_changes, own)))
     assert results
-    assert any(is_absorbed for is_absorbed, _ in results) == declared.may_be_late
+    # A loss happens in transit, where nobody can count.
+    may_be_absorbed = declared.may_be_late and declared is not CloseAsLost
+    assert any(is_absorbed for is_absorbed, _ in results) == may_be_absorbed
     if declared.kind != Kind.SET_ON_HAND:
         assert not any(has_moved for _, has_moved in results), "book the movement through Timing"
 
@@ -299,8 +329,7 @@ def test_documentation_lists_each_operation_correctly(name):
     operation = min(operations, key=lambda each: each.__struct_config__.tag)
     route = route_of(name)
     across = operation.across.name.lower().replace("_", " ")
-    shown = "set_reorder_point" if name == "set_thresholds" else name
-    row = f"| `{shown}` | `{operation.right}` | `{route.method} {route.path}` | {across} |"
+    row = f"| `{name}` | `{operation.right}` | `{route.method} {route.path}` | {across} |"
     assert row in MANUAL.read_text("utf-8").splitlines(), "run tools/generate_reference.py"
 
 
@@ -438,7 +467,11 @@ async def test_partitions_apply_a_command_fully_or_reject_it(name):
                     steps = steps[:done]
                     break
                 except Rejected:
-                    if not arguments.get("components"):  # Partitions have no kits.
+                    # Partitions have no kits, records or reorder rules.
+                    form = type(operation_of(steps[: done + 1]))
+                    if not (
+                        arguments.get("components") or form in (Expect, Dispatch, SetReorderRule)
+                    ):
                         raise
                     steps = steps[:done]
                     break

@@ -14,12 +14,30 @@ FIVE = {"MUG": 5}
 TWENTY = {"MUG": 20}
 MORNING = {"occurred_at": hour(8)}
 
+
+def on_truck(shop):
+    """Dispatch goods from the main location, and return the reference of their shipment."""
+    shop.dispatch(FIVE, "main", "back", reference="truck")
+    return "truck"
+
+
+def on_order(shop):
+    shop.expect(FIVE, reference="PO-1")
+    return "PO-1"
+
+
 MOVEMENTS = {
     c.Receive: lambda shop: calls.receive(FIVE, **MORNING),
     c.Ship: lambda shop: calls.ship(FIVE, **MORNING),
     c.ShipFrom: lambda shop: calls.ship(FIVE, locations=["main"], **MORNING),
     c.Adjust: lambda shop: calls.adjust(FIVE, **MORNING),
     c.Transfer: lambda shop: calls.transfer(FIVE, "main", "back", **MORNING),
+    c.Dispatch: lambda shop: calls.dispatch(FIVE, "main", "back", reference="truck", **MORNING),
+    c.ReceiveAgainst: lambda shop: calls.receive(FIVE, against=on_order(shop), **MORNING),
+    c.CloseAsLost: lambda shop: calls.close_incoming(on_truck(shop), goods="lost", **MORNING),
+    c.CloseAsReturned: lambda shop: calls.close_incoming(
+        on_truck(shop), goods="returned", **MORNING
+    ),
     c.Fulfill: lambda shop: calls.fulfill(shop.reserve(FIVE, commit=True), **MORNING),
     c.FulfillLines: lambda shop: calls.fulfill(shop.reserve(FIVE, commit=True), FIVE, **MORNING),
     c.Reverse: lambda shop: calls.reverse(shop.ship(FIVE), reason="returned", **MORNING),

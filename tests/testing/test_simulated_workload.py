@@ -1,5 +1,6 @@
 """The simulator's workload includes every command of the reference model, and its rare cases."""
 
+from collections import Counter
 from random import Random
 from typing import get_args
 
@@ -13,13 +14,19 @@ from distinv.testing.reference.rows import matching
 from distinv.testing.simulator.checks.history import History
 from distinv.testing.simulator.cluster.workload import SETUP, Workload
 from distinv.testing.virtual_network import EPOCH_US
+from distinv.wire.versions import Since
 
 pytestmark = pytest.mark.slow
 
 
 def test_workload_generates_every_command_of_the_reference_model() -> None:
-    workload = Workload(Random(0), History(Limits()), any_command=True, archiving=True)
-    drawn = [each for _ in range(5_000) for each in workload.next().operations]
+    history = History(Limits())
+    workload = Workload(Random(0), history, any_command=True, archiving=True)
+    for command in SETUP:
+        history.model.execute(command.operations)
+    for _ in range(200):  # Some forms are drawn only if there are orders, counts and shipments.
+        history.model.execute(workload.next().operations)
+    drawn = [each for _ in range(10_000) for each in workload.next().operations]
     assert {name for name, _ in drawn} == {*COMMANDS, "amend_as_read", "archive", "set_memo"}
     kinds = {type(build([each]).operations[-1]) for each in drawn}
     assert kinds == set(get_args(commands.Operation))
@@ -74,3 +81,24 @@ def test_short_runs_create_shortfalls_and_pay_them_off() -> None:
                 (creating if entry["delta"] > 0 else paying).add(change["kind"])
     assert creating >= {"ship", "fulfill", "reverse", "execute"}
     assert paying >= {"receive", "reverse", "release", "expire", "set_on_hand", "apply_count"}
+
+
+def test_short_runs_often_succeed_with_each_operation_on_incoming_goods() -> None:
+    accepted: Counter[object] = Counter()
+    for seed in range(40):
+        history = History(Limits())
+        model, workload = history.model, Workload(Random(seed), history, any_command=True)
+        model.pass_time(EPOCH_US)
+        for command in SETUP:
+            model.execute(command.operations)
+        for _ in range(100):
+            operations = workload.next().operations
+            if model.execute(operations).code:
+                continue
+            accepted.update(type(operation) for operation in build(operations).operations)
+            (name, arguments), *others = operations
+            if model.state.effects.record_changes and not others and "against" not in arguments:
+                accepted[name] += 1  # For `receive`, this is a delivery that was matched.
+    forms = [form for form, since in commands.OPERATION_SINCE.items() if since == Since.INCOMING]
+    counts = {each: accepted[each] for each in [*forms, "receive", "reverse"]}
+    assert min(counts.values()) >= 8, counts

@@ -7,6 +7,7 @@ definition of the inventory's rules. A good order is:
 1. `state` has the tables, and `model` executes commands on them. `watches` reports the changes.
 2. `catalog`, `stock`, `reservations` and `stocktakes` define the commands and queries by topic, and
    `sourcing` chooses the locations of an order. `shortfalls` lets goods leave beyond the stock.
+   `incoming` and `records` have purchase orders and shipments, and `reorders` the suggestions.
 3. `timeline` describes when things happened. `counting` and `shelf` relate movements to counts.
 4. `reversals` defines `reverse`, with `reversal_plan`, `corrections`, `allowances` and `undoing`.
 

@@ -27,6 +27,9 @@ def archive(state: State, seq: int, fingerprint: int, step_lines: int) -> None:
         for row in list(table.values()):
             if _has_ended_by(row, seq):
                 del table[row["id"]]
+    for record in list(state.records.values()):
+        if not record.incoming and record.version <= seq:
+            del state.records[record.reference]
 
 
 def _check_may_archive(state: State, seq: int, fingerprint: int) -> None:

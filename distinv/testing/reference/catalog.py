@@ -3,11 +3,13 @@
 import re
 from typing import Any
 
-from distinv.model import MAIN
+from attrs import evolve
+
+from distinv.model import MAIN, TRANSIT
 from distinv.testing.reference.declarations import COMMANDS, Draw, command, query
 from distinv.testing.reference.rejections import Rejection, check_version, find
 from distinv.testing.reference.rows import Row, matching
-from distinv.testing.reference.state import FormerUnit, State, Unit
+from distinv.testing.reference.state import FormerUnit, ReorderTerms, State, Unit
 from distinv.wire.versions import Since
 
 _CODES = ("036000291452", "0036000291452", " 036000291452", "4006381333931", "X-1", "07", "7")
@@ -113,7 +115,8 @@ def put_location(state: State, name: str, sellable: bool | None = None) -> Row:
 
 def _draw_empty_location(draw: Draw, state: State) -> Row:
     """Draw a location, preferably one without stock, which can be deleted."""
-    empty = [name for name in state.locations if not _has_stock(state, location=name)]
+    nameable = [name for name in state.locations if name != TRANSIT]
+    empty = [name for name in nameable if not _has_stock(state, location=name)]
     return {"name": draw.one(*empty, *empty, *dict.fromkeys(draw.locations))}
 
 
@@ -122,36 +125,80 @@ def delete_location(state: State, name: str) -> None:
     if name == MAIN:
         raise Rejection("invalid_location")
     state.report("locations", find(state.locations, name, "unknown_location"))
-    if _has_stock(state, location=name):
+    is_source = any(record.incoming and record.source == name for record in state.records.values())
+    if _has_stock(state, location=name) or is_source:
         raise Rejection("item_not_empty")
+    if any(location == name for _, location in state.local_points):
+        raise Rejection("rejected")
     del state.locations[name]
 
 
 @command(lambda draw, state: {"sku": draw.sku(), "reorder_point": draw.one(None, 0, 2, 5)})
-def set_thresholds(state: State, sku: str, reorder_point: int | None) -> None:
-    """Set an item's reorder point. None removes it, and so ends the item's stock signals."""
-    find(state.items, sku, "unknown_item")
+def set_thresholds(
+    state: State,
+    sku: str,
+    reorder_point: int | None,
+    location: str | None = None,
+    up_to: int | None = None,
+    multiple: int | None = None,
+) -> None:
+    """Set the reorder point of an item or a level. None removes it with its terms and signals."""
+    state.check_known([(sku, location or MAIN)])
+    if reorder_point is None:
+        state.reorder_terms.pop((sku, location), None)
+    else:
+        state.check_no_kit(sku)
+        if (location, up_to, multiple) != (None, None, None):
+            before = state.reorder_terms.get((sku, location), ReorderTerms())
+            up_to = before.up_to if up_to is None else up_to
+            state.reorder_terms[sku, location] = ReorderTerms(up_to, multiple or before.multiple)
+    if location is None:
+        _set_item_point(state, sku, reorder_point)
+        return
+    state.about["kind"] = "set_reorder_rule"
+    if reorder_point is None:
+        state.local_points.pop((sku, location), None)
+    else:
+        state.local_points[sku, location] = reorder_point
+
+
+def _set_item_point(state: State, sku: str, reorder_point: int | None) -> None:
     if reorder_point is None:
         state.reorder_points.pop(sku, None)
         state.signals.pop(sku, None)
     else:
-        state.check_no_kit(sku)
         state.reorder_points[sku] = reorder_point
     state.report("thresholds", state.threshold(sku))
 
 
-COMMANDS["set_reorder_point"] = COMMANDS["set_thresholds"]
+def _draw_reorder_point(draw: Draw, state: State) -> Row:
+    point = draw.one(None, None, 0, 2, 5, 12)
+    return {
+        "sku": draw.sku(),
+        "reorder_point": point,
+        "location": draw.one(None, draw.location()),
+        "up_to": None if point is None else draw.one(None, None, point, point + 4),
+        "multiple": draw.one(None, None, 1, 6),
+    }
+
+
+COMMANDS["set_reorder_point"] = evolve(COMMANDS["set_thresholds"], draw=_draw_reorder_point)
 
 
 def _has_stock(state: State, **filters: str) -> bool:
-    """Return whether units are on hand, on backorder or short at any of the matching levels."""
+    """Return whether units are on hand, on backorder, short or expected at a matching level."""
     rows = matching(state.levels.values(), **filters)
-    return any(row["on_hand"] or row["waiting"] or row["shortfall"] for row in rows)
+    return any(
+        row["on_hand"] or row["waiting"] or row["shortfall"] or row["incoming"] for row in rows
+    )
 
 
 def check_empty(state: State, sku: str) -> None:
+    """Reject if any quantity depends on an item's unit, other than its own reorder point."""
     if _has_stock(state, sku=sku):
         raise Rejection("item_not_empty")
+    if any(other == sku for other, _ in state.reorder_terms):
+        raise Rejection("rejected")
 
 
 def check_no_part(state: State, sku: str) -> None:

@@ -1,13 +1,13 @@
 """The registry of the model's commands and queries, and the source of their random arguments."""
 
 from collections.abc import Callable, Mapping, Sequence
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, date, datetime, timedelta
 from random import Random
 from typing import Any, TypeAlias
 
 from attrs import Factory, frozen
 
-from distinv.model import EPOCH, MAIN, Line
+from distinv.model import EPOCH, MAIN, TRANSIT, Line
 from distinv.testing.reference.quantities import Quantities
 from distinv.testing.reference.rows import Row
 from distinv.testing.reference.state import OPEN_STATES, State
@@ -81,6 +81,26 @@ class Draw:
     def reference(self) -> str | None:
         return self.one(None, "order", "distinv-till:front:7")
 
+    def record(self, state: State) -> str:
+        """Draw the reference of a purchase order or shipment, usually one that is open."""
+        open_ones = [name for name, record in state.records.items() if record.incoming]
+        any_ones = [*state.records, f"in-{state.seq}"]
+        return self.random.choice(self.one(open_ones, open_ones, open_ones, any_ones) or any_ones)
+
+    def new_record(self, state: State) -> str:
+        """Draw a reference for a new record, which is usually unused."""
+        return self.one(*[f"in-{state.seq}"] * 4, self.one("in-0", *state.records))
+
+    def due(self) -> date | None:
+        return self.one(None, *[day.date() for day in _DAYS])
+
+    def arrival(self, state: State) -> Row:
+        """Rarely draw a time on either side of the latest at which goods may be said to arrive."""
+        if self.random.random() < 0.95:
+            return {}
+        ahead = timedelta(hours=24, seconds=self.one(0, 1, 3_600))
+        return {"occurred_at": EPOCH + timedelta(microseconds=state.time_us) + ahead}
+
     def time(self, state: State) -> datetime:
         """Draw the time of an event, either long ago or close to the model's clock."""
         now = EPOCH + timedelta(microseconds=state.time_us)
@@ -116,7 +136,8 @@ class Draw:
         lines = []
         for sku, location in keys:
             quantity = self.one(1, 1, 2, abs(whole[sku, location]))
-            lines.append(Line(sku, quantity, self.one(None, None, location)))
+            nameable = None if location == TRANSIT else location
+            lines.append(Line(sku, quantity, self.one(None, None, nameable)))
         if lines and self.random.random() < 0.9:
             return lines
         return lines + self.lines(located=True)

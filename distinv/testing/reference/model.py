@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 from attrs import Factory, frozen
 
 from distinv.config import Limits
-from distinv.model import Line
+from distinv.model import MAIN, Line
 from distinv.testing.reference import watches
 from distinv.testing.reference.archiving import ARCHIVE
 from distinv.testing.reference.conversion import all_pages, build, plain
@@ -224,7 +224,10 @@ class ReferenceModel:
         """
         steps: list[Operation] = []
         # If the prerequisite does not help, an item or location is missing or closed.
-        for needed in (COMMANDS[name].after, "put_location", "put_item") * 20:
+        prerequisites = [COMMANDS[name].after, "put_location", "put_item"]
+        if name in ("receive", "close_incoming"):  # Some of their forms need a purchase order.
+            prerequisites.append("expect")
+        for needed in prerequisites * 20:
             for _ in range(50):
                 operation = name, draw.arguments(name, self.state)
                 if wanted(operation) and self._accepts(operation):
@@ -417,9 +420,11 @@ def _normalized(name: str, arguments: Row) -> Row:
         payload |= {"location": source, "locations": None, "split": True, "keep": 0}
     if payload.get("lines") is None:
         return payload
+    if name == "receive" and payload["against"] is None:
+        payload["location"] = payload["location"] or MAIN
     if name == "reverse" or payload.get("locations") is not None:
         default_location = NO_LOCATION  # Here, `location` is not the default for the lines.
     else:
-        default_location = payload.pop("location", NO_LOCATION)
+        default_location = payload.pop("location", None) or NO_LOCATION
     payload["lines"] = sums(payload["lines"], default_location)
     return payload

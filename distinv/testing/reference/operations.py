@@ -8,6 +8,8 @@ about a new operation.
 
 from distinv.testing.reference import (  # noqa: F401 (they fill COMMANDS and QUERIES)
     catalog,
+    incoming,
+    reorders,
     reservations,
     reversals,
     stock,

@@ -46,6 +46,13 @@ def sums(lines: Lines, location: str) -> Quantities:
     return quantities
 
 
+def by_sku(quantities: Quantities) -> Counter[str]:
+    units: Counter[str] = Counter()
+    for (sku, _), quantity in quantities.items():
+        units[sku] += quantity
+    return units
+
+
 def negated(quantities: Quantities) -> Quantities:
     return {key: -quantity for key, quantity in quantities.items()}
 

@@ -72,11 +72,14 @@ def _draw_backorder(draw: Draw, state: State) -> Row:
     sku = draw.sku()
     available = state.level((sku, order["location"]))["available"]
     beyond = [Line(sku, available + draw.one(1, 2))]
-    return order | {"lines": draw.one(order["lines"], beyond), "at_most": draw.one(None, None, 5)}
+    at_most = draw.one(None, None, 5, "incoming")
+    return order | {"lines": draw.one(order["lines"], beyond), "at_most": at_most}
 
 
 @command(_draw_backorder)
-def backorder(state: State, lines: Lines, location: str = MAIN, at_most: int | None = None) -> Row:
+def backorder(
+    state: State, lines: Lines, location: str = MAIN, at_most: int | str | None = None
+) -> Row:
     """Order goods that need not be in stock. `at_most` caps the waiting units of each level."""
     wanted = state.known_sums(lines, location)
     _check_may_wait(state, wanted, at_most)
@@ -326,13 +329,15 @@ def _check_may_change(state: State, row: Row) -> None:
         raise Rejection("rejected")
 
 
-def _check_may_wait(state: State, wanted: Quantities, at_most: int | None) -> None:
+def _check_may_wait(state: State, wanted: Quantities, at_most: int | str | None) -> None:
     """Reject a backorder for goods that will never be for sale, or that exceeds its cap."""
     for sku, location in wanted:
         state.check_sellable([(sku, location)])
         if state.items[sku]["discontinued"]:
             raise Rejection("item_discontinued")
-    if at_most is not None:
+    if at_most == "incoming":
+        check_enough(wanted, lambda key: max(0, state.level(key)["projected"]))
+    elif at_most is not None:
         check_enough(wanted, lambda key: max(0, at_most - state.level(key)["waiting"]))
 
 

@@ -7,6 +7,7 @@ from collections.abc import Collection
 
 from attrs import frozen
 
+from distinv.model import Line
 from distinv.testing.reference import allowances
 from distinv.testing.reference.declarations import is_sale_kind
 from distinv.testing.reference.quantities import (
@@ -53,6 +54,8 @@ def plan_reversal(
     asked = sums(lines or (), NO_LOCATION)
     goes_elsewhere = location is not None or not restock
     of_sale = _is_of_sale(state, original, asked, goes_elsewhere)
+    if not of_sale:
+        asked = _at_both_ends(original, asked)
     left = allowances.left(state, seq)
     if not left:
         raise Rejection("invalid_request")  # The command moved no stock.
@@ -133,13 +136,24 @@ def _inherit_reference(state: State, sale: Effects) -> None:
 # --- units ------------------------------------------------------------------------------------
 
 
+def _at_both_ends(original: Effects, asked: Quantities) -> Quantities:
+    """Loosen the lines of a shipment's items, because no line can name their end in transit."""
+    changes = original.record_changes
+    skus = {sku for changed in changes if changed.is_shipment for sku in changes[changed]}
+    lines = [
+        Line(sku, units, None if sku in skus else location)
+        for (sku, location), units in asked.items()
+    ]
+    return sums(lines, NO_LOCATION)
+
+
 def _wanted_units(state: State, seq: int, asked: Quantities, left: Parts, of_sale: bool) -> Parts:
     """Return the units to reverse of each part, or reject if too few are left."""
     if of_sale:
         left = {part: units for part, units in left.items() if part.is_shipped}
     if not asked:
         return _everything(left)
-    is_transfer = not of_sale and state.history[seq].has_operation("transfer")
+    is_transfer = not of_sale and state.history[seq].has_direct_transfer
     if is_transfer and any(location != NO_LOCATION for _, location in asked):
         raise Rejection("invalid_location")  # The line would reverse only one end of the transfer.
     # Of a level's two parts, a line means the one that was not shipped, which comes last.

@@ -14,6 +14,7 @@ from distinv.testing.reference.declarations import (
     command,
     is_movement_kind,
 )
+from distinv.testing.reference.incoming import add_to
 from distinv.testing.reference.overwrites import check_not_overwritten
 from distinv.testing.reference.quantities import Lines, Part, negated, nonzero
 from distinv.testing.reference.rejections import Rejection, find
@@ -76,6 +77,8 @@ def reverse(
             is_clear = moves_goods or state.about["reason"] == "correction"
         if not is_clear:
             _check_not_counted(state, reversal, moves_goods)
+    if not reversal.of_sale:
+        _take_back_from_records(state, reversal, has_lines=bool(lines))
     if moves_goods:
         cover_or_check(state, uncounted(state, negated(reversal.deltas)))
         book(state, reversal.deltas)
@@ -97,6 +100,52 @@ def _check_not_counted(state: State, reversal: Reversal, moves_goods: bool) -> N
             raise Rejection("rejected")
         if movements and not moves_goods:
             check_not_overwritten(state, key, reversal.seq)
+
+
+def _take_back_from_records(state: State, reversal: Reversal, *, has_lines: bool) -> None:
+    """Undo the changes of records that belong to the reversed units, the last one first."""
+    is_return = state.about["reason"] == "returned"
+    changes = []
+    for changed, units in reversal.original.record_changes.items():
+        if is_return and not changed.is_shipment:  # Goods that go to a supplier stay received.
+            changes.append((changed, {sku: delta for sku, delta in units.items() if delta < 0}))
+        else:
+            changes.append((changed, dict(units)))
+    undoing = []
+    for changed, deltas in changes:
+        opposite = {}
+        for sku, delta in deltas.items():
+            times = sum(sku in others for _, others in changes)
+            taken = _taken_of(state, reversal, sku, abs(delta), times, has_lines=has_lines)
+            if taken:
+                opposite[sku] = -taken if delta > 0 else taken
+        if opposite:
+            undoing.append((changed, opposite))
+    for changed, opposite in reversed(undoing):
+        record = state.records.get(changed.reference)
+        if record is None or record.created_seq != changed.created_seq:
+            raise Rejection("rejected")
+        add_to(state, record, changed.figure, opposite, booked=reversal.deltas)
+
+
+def _taken_of(
+    state: State, reversal: Reversal, sku: str, units: int, times: int, *, has_lines: bool
+) -> int:
+    """Return how many `units` of one of an item's changes of records a reversal takes back.
+
+    A part is clear only if the item moved once, and the reversal takes as much at both ends.
+    """
+    sizes = allowances.sizes(state, reversal.seq)
+    parts = [part for part in sizes if part.level[0] == sku and not part.is_shipped]
+    if not parts:  # Movements that cancel out go only with the whole command.
+        return 0 if has_lines else units
+    taken = {reversal.wanted.get(part, 0) for part in parts}
+    has_moved_once = times == 1 and all(sizes[part] == units for part in parts)
+    if taken == {0} or (has_moved_once and len(taken) == 1):
+        return taken.pop()
+    if any(reversal.wanted.get(part) != sizes[part] for part in parts):
+        raise Rejection("rejected")
+    return units
 
 
 def _note_origin(state: State, origin: Origin) -> None:

@@ -4,6 +4,7 @@ A command runs on a copy of the state, so it may raise `Rejection` at any point.
 shallow, so always replace a row instead of mutating it.
 """
 
+from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import Any, NamedTuple
 
@@ -19,6 +20,7 @@ from distinv.testing.reference.quantities import (
     quantities_of,
     sums,
 )
+from distinv.testing.reference.records import Record, RecordFigure
 from distinv.testing.reference.rejections import Rejection, check_enough, find
 from distinv.testing.reference.rows import Row, matching
 from distinv.testing.reference.timeline import (
@@ -71,6 +73,11 @@ class Signals(NamedTuple):
 
     is_low: bool = False
     is_out: bool = False
+
+
+class ReorderTerms(NamedTuple):
+    up_to: int | None = None
+    multiple: int = 1
 
 
 class ReversedTotal(NamedTuple):
@@ -144,6 +151,10 @@ class Effects:
     """The ledger entries."""
     origins: dict[int, Origin] = Factory(dict)
     """The origin of each entry that a reversal made, by its index."""
+    record_changes: dict[RecordFigure, Counter[str]] = Factory(dict)
+    """The signed units of each SKU that the movements have added to the figures of records."""
+    has_direct_transfer: bool = False
+    """Whether goods moved between two locations without being in transit."""
     subjects: list[tuple[str, Row]] = Factory(list)
     """The table and new value of each changed row other than a level. Watches report these too."""
     time_us: int = 0
@@ -169,6 +180,8 @@ class State:
     reservations: dict[int, Row] = Factory(dict)
     counts: dict[int, Row] = Factory(dict)
     """The stocktakes, by id."""
+    records: dict[str, Record] = Factory(dict)
+    """The purchase orders and shipments, by reference."""
     open_ids: dict[tuple[str, int], None] = Factory(dict)
     """The table and id of each open reservation or stocktake, oldest first."""
     last_ids: dict[str, int] = Factory(dict)
@@ -186,13 +199,17 @@ class State:
     """The whole history of each level, including the archived part."""
     reversed_totals: dict[int, tuple[ReversedTotal, ...]] = Factory(dict)
     """For each reversed command, by seq, the total after each of its reversals."""
-    caps: dict[int, int] = Factory(dict)
+    caps: dict[int, int | str] = Factory(dict)
     """The `at_most` of each backorder that has one."""
     former_units: dict[str, tuple[FormerUnit, ...]] = Factory(dict)
     kit_uses: dict[str, KitUse] = Factory(dict)
     last_moved: dict[str, int] = Factory(dict)
     """The seq of each item's last ledger entry."""
     reorder_points: dict[str, int] = Factory(dict)
+    local_points: Quantities = Factory(dict)
+    """The reorder points of single locations."""
+    reorder_terms: dict[tuple[str, str | None], ReorderTerms] = Factory(dict)
+    """The terms of each point that has a location or was given any, by its SKU and location."""
     signals: dict[str, Signals] = Factory(dict)
     history: dict[int, Effects] = Factory(dict)
     """The effects of each accepted command, and of each expiry with a seq of its own, by seq.
@@ -398,10 +415,12 @@ class State:
             self.effects.entries.append(entry | about)
 
     def touch(self, key: LevelKey, delta: int = 0, kind: str = "") -> Row:
-        """Add `delta` to a stock level, and recompute its other figures from the reservations."""
+        """Add `delta` to a stock level, and recompute the figures that follow from other rows."""
         units_by_state = {"held": 0, "committed": 0, "waiting": 0}
         for row in self.open_rows("reservations"):
             units_by_state[row["state"]] += quantities_of(row["lines"]).get(key, 0)
+        sku, location = key
+        records = [record for record in self.records.values() if record.location == location]
         self.levels[key] = level_row(
             key,
             version=self.seq,
@@ -410,6 +429,8 @@ class State:
             committed=units_by_state["committed"],
             waiting=units_by_state["waiting"],
             shortfall=self.shortfall(key),
+            incoming=sum(record.outstanding(sku) for record in records),
+            in_transit=sum(record.outstanding(sku) for record in records if record.source),
         )
         self._note_touch(key, delta, kind)
         return self.levels[key]
@@ -435,8 +456,11 @@ def level_row(
     committed: int = 0,
     waiting: int = 0,
     shortfall: int = 0,
+    incoming: int = 0,
+    in_transit: int = 0,
 ) -> Row:
     sku, location = key
+    projected = on_hand + incoming - reserved - committed - waiting - shortfall
     return {
         "sku": sku,
         "location": location,
@@ -445,6 +469,10 @@ def level_row(
         "committed": committed,
         "waiting": waiting,
         "shortfall": shortfall,
+        "incoming": incoming,
+        "in_transit": in_transit,
+        "projected": projected,
+        "uncovered": min(waiting, max(0, -projected)),
         "version": version,
         "available": max(0, on_hand - reserved - committed - waiting),
     }

@@ -21,7 +21,7 @@ def change_of(state: State) -> Row:
     lines = []
     for key, delta in effects.moved.items():
         line = state.levels[key] | {"delta": delta}
-        del line["version"]
+        del line["version"], line["projected"], line["uncovered"]
         lines.append(line)
     return {
         "seq": state.seq,

@@ -18,6 +18,16 @@ TOPICS = [
     ["set_on_hand", "purchase", "reverse", "reverse"],
     ["purchase", "reserve", "reserve", "backorder", "set_thresholds", "apply_count", "reverse"],
     ["put_item", "put_item", "put_item", "delete_item", "reverse", "record_count"],
+    ["expect", "dispatch", "receive", "close_incoming", "reverse", "reverse", "set_on_hand"],
+    [
+        "expect",
+        "dispatch",
+        "backorder",
+        "amend",
+        "transfer",
+        "set_reorder_point",
+        "delete_location",
+    ],
 ]
 """Groups of commands whose rules interact."""
 

@@ -129,7 +129,8 @@ _INITIAL_STEPS: tuple[Operation, ...] = (
     ("reserve", {"lines": {"apple": 2, "bolt": 1}, "ttl": 0.2, "reference": "cart-1"}),
     ("receive", {"lines": {"bolt": 1}}),
     ("reverse", {"seq": 7}),
-    ("put_item", {"sku": "spare"}),  # Never stocked, so that it can be deleted.
+    ("put_item", {"sku": "spare"}),  # These two are never stocked, so that they can be deleted.
+    ("put_location", {"name": "spare"}),
 )
 """Fixed commands that run before the random commands.
 

@@ -47,6 +47,8 @@ class Figures(NamedTuple):
     committed: int = 0
     waiting: int = 0
     shortfall: int = 0
+    incoming: int = 0
+    in_transit: int = 0
 
 
 @define

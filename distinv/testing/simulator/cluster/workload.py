@@ -85,7 +85,8 @@ class Workload:
 
     def _any_several(self) -> list[Operation]:
         """Return several operations, which are often rolled back because the last one fails."""
-        parts = [self._draw.one(self._order, self._count, self._any)() for _ in range(2)]
+        topics = self._order, self._count, self._supply, self._any
+        parts = [self._draw.one(*topics)() for _ in range(2)]
         return [*parts[0], *parts[1], *self._draw.one([], [], self._ship_unknown())]
 
     def _order(self) -> list[Operation]:
@@ -144,6 +145,20 @@ class Workload:
         names = ["receive", "ship", "purchase", "reserve", "backorder", "adjust", "transfer"]
         names += ["amend", "fulfill", "reverse", "record_count", "delete_item"]
         return self._drawn(draw, *names)
+
+    def _supply(self) -> list[Operation]:
+        """Return a step in the life of a purchase order or shipment, or a pre-order."""
+        state = self._history.model.state
+        draw = self._orders
+        expected = [key for record in state.records.values() for key in record.incoming]
+        if not expected:
+            return self._drawn(draw, "expect", "dispatch")
+        if self._random.random() < 0.15:
+            sku, location = draw.one(*expected)
+            lines = {sku: draw.one(1, 2, 5)}
+            return _one("backorder", lines=lines, location=location, at_most="incoming")
+        names = ["expect", "set_reorder_point", *["dispatch", "close_incoming", "reverse"] * 2]
+        return self._drawn(draw, *names, *["receive"] * 4)
 
     def _amend_as_read(self) -> list[Operation]:
         return [("amend_as_read", AMEND_AS_READ.draw(self._orders, self._history.model.state))]
@@ -260,6 +275,7 @@ _LATER_WORK: tuple[Callable[[Workload], list[Operation]], ...] = (
     *(Workload._any_several,) * 4,
     *(Workload._take_from_cart,) * 4,
     *(Workload._kit,) * 10,
+    *(Workload._supply,) * 18,
     *(Workload._amend_as_read,) * 2,
 )
 """The additional generators of a workload that uses every command."""
