@@ -7,7 +7,7 @@ from collections.abc import Collection
 
 from attrs import frozen
 
-from distinv.model import Line
+from distinv.model import TRANSIT
 from distinv.testing.reference import allowances
 from distinv.testing.reference.declarations import is_sale_kind
 from distinv.testing.reference.quantities import (
@@ -137,14 +137,20 @@ def _inherit_reference(state: State, sale: Effects) -> None:
 
 
 def _at_both_ends(original: Effects, asked: Quantities) -> Quantities:
-    """Loosen the lines of a shipment's items, because no line can name their end in transit."""
-    changes = original.record_changes
-    skus = {sku for changed in changes if changed.is_shipment for sku in changes[changed]}
-    lines = [
-        Line(sku, units, None if sku in skus else location)
-        for (sku, location), units in asked.items()
-    ]
-    return sums(lines, NO_LOCATION)
+    """Add the units in transit that belong to the lines, because no line can name them."""
+    moves = [entry for entry in original.entries if entry["kind"] in ("transfer", "reverse")]
+    ends = {(entry["sku"], entry["location"]) for entry in moves}
+    with_transit = dict(asked)
+    for sku in dict.fromkeys(sku for sku, _ in asked):
+        named = sum(units for level, units in asked.items() if level[0] == sku and level in ends)
+        in_transit = sum(
+            abs(entry["delta"])
+            for entry in moves
+            if (entry["sku"], entry["location"]) == (sku, TRANSIT)
+        )
+        if units := min(named, in_transit):
+            with_transit[sku, TRANSIT] = units
+    return with_transit
 
 
 def _wanted_units(state: State, seq: int, asked: Quantities, left: Parts, of_sale: bool) -> Parts:
