@@ -83,7 +83,7 @@ def test_unusual_text_is_a_valid_sku(sku: str) -> None:
 @pytest.mark.parametrize("name", ["", "x" * 129, "a\0", "\udfff", None, 1])
 def test_invalid_location_is_rejected(name: Any) -> None:
     for build in (
-        lambda: calls.receive({"A": 1}, location=name),
+        lambda: calls.ship({"A": 1}, location=name),
         lambda: calls.transfer({"A": 1}, "main", name),
         lambda: calls.put_location(name),
         lambda: calls.delete_location(name),
@@ -91,6 +91,9 @@ def test_invalid_location_is_rejected(name: Any) -> None:
     ):
         with pytest.raises(InvalidLocation):
             build()
+    if name is not None:  # For a delivery, None means the location of its order, or else main.
+        with pytest.raises(InvalidLocation):
+            calls.receive({"A": 1}, location=name)
 
 
 def test_transfer_rejects_equal_locations_and_per_line_locations() -> None:

@@ -3,7 +3,7 @@
 import dataclasses
 import json
 import pickle
-from datetime import UTC, datetime
+from datetime import UTC, date, datetime
 
 import anyio
 import attrs
@@ -47,6 +47,9 @@ def stock_results(store):
     yield caught.value.shortages
     store.receive({"MUG": 1}, location="shelf")
     yield store.list_levels(limit=1)
+    store.expect({"MUG": 5}, reference="PO-7", supplier="Clay Works", due=date(2027, 2, 1))
+    yield store.get_incoming("PO-7")
+    yield store.list_reorders().items
 
 
 def file_results(store, folder):

@@ -336,7 +336,7 @@ def test_movement_that_a_count_cannot_contain_follows_it(shop, report, age_s, la
 
 def test_movement_with_a_future_date_happens_when_it_is_entered(shop, report):
     now = shop.wait(1)
-    shop.receive({"A": 10}, occurred_at=now + 100 * HOUR)
+    shop.receive({"A": 10}, occurred_at=now + 100 * HOUR, happened=True)
     assert report(shop, until=now) == row(received=10, closing=10)
 
 
