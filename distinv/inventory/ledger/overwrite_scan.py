@@ -16,6 +16,8 @@ from distinv.inventory.protocol.level_key import LevelKey
 
 _CHAIN_STEPS = 8
 """Number of a level's commands that are read before its location is scanned."""
+_CHAIN_LINES = 50
+"""The lines of a command from which it is scanned once, instead of being read for each level."""
 
 
 @define
@@ -49,6 +51,8 @@ class OverwriteScan:
                 return 0
             record = self._ledger.record(seq)
             if record is None:  # pragma: no cover (`first` follows all archived and lost commands)
+                break
+            if sum([len(effect.lines) for effect in record.effects]) >= _CHAIN_LINES:
                 break
             if key in _overwritten_levels(record):
                 return seq
