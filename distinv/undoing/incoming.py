@@ -18,7 +18,7 @@ def incoming_leftovers(command: PastCommand) -> Iterator[Leftover]:
                 reason = f"purchase order {reference!r} stays as it is; {remedy}"
             case ReorderRule(sku=sku, location=location):
                 setting = f"reorder point at {location!r}" if location else "--up-to and --multiple"
-                reason = f"item {sku!r} keeps its {setting}; check it with `distinv reorders`"
+                reason = f"item {sku!r} does not get back its earlier {setting}; set that again"
             case _:
                 continue
         yield Leftover(command.seq, reason)

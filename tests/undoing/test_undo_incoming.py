@@ -52,7 +52,7 @@ def test_reorder_rules_are_left(shop):
     shop.set_reorder_point("MUG", 2)
     outcome = undo(shop, shop.set_reorder_point("MUG", 5, location="main").seq)
     assert results(outcome) == ["left"]
-    assert "item 'MUG' keeps its reorder point at 'main'" in reasons(outcome)
+    assert "item 'MUG' does not get back its earlier reorder point at 'main'" in reasons(outcome)
     outcome = undo(shop, shop.set_reorder_point("MUG", 5, up_to=30).seq)
     assert (results(outcome), shop.get_reorder_point("MUG")) == (["partly undone"], 2)
     assert "--up-to and --multiple" in reasons(outcome)

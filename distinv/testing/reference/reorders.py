@@ -18,7 +18,10 @@ def list_reorders(state: State, prefix: str = "", location: str | None = None) -
         terms = state.reorder_terms.get((sku, location), ReorderTerms())
         row: Row = {"sku": sku, "location": location, "reorder_point": points[sku]}
         row |= terms._asdict() | _outlook(state, sku, location)
-        rows.append(row | {"suggested": _suggested(row["projected"], points[sku], terms)})
+        row["suggested"] = _suggested(row["projected"], points[sku], terms)
+        if location is None and state.items[sku]["discontinued"]:
+            row["suggested"] = 0  # A branch may still get it from another location.
+        rows.append(row)
     return rows
 
 

@@ -86,3 +86,9 @@ def test_invalid_points_are_refused(shop):
         shop.set_reorder_point("POT", 5, up_to=4)
     with pytest.raises(UnknownLocation):
         shop.list_reorders(location="paris")
+
+
+def test_discontinued_item_is_not_suggested_because_it_cannot_be_ordered(shop):
+    shop.set_reorder_point("MUG", 25)
+    shop.put_item("MUG", discontinued=True)
+    assert (reorder(shop).projected, reorder(shop).suggested) == (20, 0)
