@@ -7,6 +7,7 @@ from distinv import (
     InsufficientStock,
     Line,
     OrderStatus,
+    QuantityExceeded,
     Rejected,
     ReservationClosed,
     UnknownItem,
@@ -160,7 +161,7 @@ def test_archived_order_with_a_kit_is_not_booked_again(store, checkout, clock):
 @pytest.mark.parametrize("units", [12, 30])
 def test_reserved_kit_follows_a_change_of_its_quantities(store, checkout, units):
     checkout.reserve(1, CASE)
-    store.put_item("CASE", components={"CAN": units})
+    store.put_item("CASE", components={"CAN": units}, reason="correction")
     assert answer(checkout, "placed", CASE) == ["1"]
     assert cans(store) == (100, units)
 
@@ -168,7 +169,7 @@ def test_reserved_kit_follows_a_change_of_its_quantities(store, checkout, units)
 def test_shipped_kit_is_topped_up_once_after_its_quantity_is_raised(store, checkout):
     checkout.reserve(1, CASE)
     checkout.ship(1, CASE)
-    store.put_item("CASE", components={"CAN": 30})
+    store.put_item("CASE", components={"CAN": 30}, reason="correction")
     assert answer(checkout, "shipped", CASE) == ["1"]
     assert not answer(checkout, "shipped", CASE)
     assert cans(store) == (70, 0)
@@ -178,7 +179,7 @@ def test_shipped_kit_needs_a_correction_after_its_quantity_is_lowered(store, che
     checkout.reserve(1, CASE)
     checkout.ship(1, CASE)
     shipment = store.seq
-    store.put_item("CASE", components={"CAN": 20})
+    store.put_item("CASE", components={"CAN": 20}, reason="correction")
     with pytest.raises(ReservationClosed, match="If a kit had too many parts"):
         answer(checkout, "shipped", CASE)
     assert cans(store) == (76, 0)
@@ -187,9 +188,38 @@ def test_shipped_kit_needs_a_correction_after_its_quantity_is_lowered(store, che
     assert cans(store) == (80, 0)
 
 
+def test_order_with_a_corrected_part_is_refused_until_the_wrong_one_is_taken_back(store, checkout):
+    store.receive({"LAMP": 5})
+    lamps = net(store, sku="LAMP")
+    checkout.reserve(1, {"GIFT": 1})
+    checkout.ship(1, {"GIFT": 1})
+    store.put_item("GIFT", components={"CAN": 2, "LAMP": 1}, reason="correction")
+    with pytest.raises(ReservationClosed, match="take those back as a correction"):
+        answer(checkout, "shipped", {"GIFT": 1})
+    store.take_back(checkout.reference(1), {"MUG": 1}, reason="correction")
+    assert not answer(checkout, "shipped", {"GIFT": 1})
+    assert (cans(store), net(store), net(store, sku="LAMP")) == ((98, 0), 5, lamps - 1)
+
+
+def test_goods_of_two_parcels_come_back_once_and_are_not_shipped_again(store, checkout):
+    checkout.reserve(1, MIXED)
+    checkout.ship(1, CASE)
+    checkout.ship(1, MIXED)
+    store.take_back(checkout.reference(1), {"CASE": 2})
+    with pytest.raises(QuantityExceeded):
+        store.take_back(checkout.reference(1), CASE)
+    assert not answer(checkout, "shipped", MIXED)
+    assert (cans(store), net(store)) == ((95, 0), 4)
+    store.take_back(checkout.reference(1))
+    assert not answer(checkout, "shipped", MIXED)
+    assert (cans(store), net(store)) == ((100, 0), 5)
+
+
 DETOURS = {
     "none": lambda store: None,
-    "other quantities": lambda store: store.put_item("GIFT", components={"CAN": 2, "MUG": 2}),
+    "other quantities": lambda store: store.put_item(
+        "GIFT", components={"CAN": 2, "MUG": 2}, reason="correction"
+    ),
     "emptied": lambda store: store.put_item("GIFT", components={}),
     "deleted": lambda store: store.delete_item("GIFT"),
 }
@@ -210,7 +240,7 @@ def test_swapped_part_is_not_booked_for_an_order_that_has_left(
     for parts in {"CAN": 2, "LAMP": 1}, {"CAN": 2, "MUG": 1, "LAMP": 1}:
         with pytest.raises(Rejected, match="new SKU"):
             store.put_item("GIFT", components=parts)
-    store.put_item("GIFT", components={"CAN": 2, "MUG": 1})
+    store.put_item("GIFT", components={"CAN": 2, "MUG": 1}, reason="correction")
     assert not answer(checkout, "shipped", {"GIFT": 1}, occurred_at=left_at)
     assert net(store, sku="LAMP") == 0
 

@@ -5,7 +5,7 @@ from contextlib import suppress
 import pytest
 from support.till_shop import DAY, HOUR, MINUTE, Killed
 
-from distinv import Till, calls, new_key
+from distinv import NotFound, QuantityExceeded, Till, calls, new_key
 from distinv.credentials import make_claims
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.testing import MemoryCluster
@@ -59,7 +59,7 @@ def test_kits_are_sold_returned_and_voided_offline(shop, till):
 def test_kit_is_booked_once_with_the_quantities_of_the_last_attempt(shop, till, fault, units):
     till.sell(1, MIXED)
     sync_with_fault(till, fault)
-    shop.store.put_item("CASE", components={"CAN": units})
+    shop.store.put_item("CASE", components={"CAN": units}, reason="correction")
     till.restart()
     assert till.sync()
     shop.deliver_delayed()
@@ -69,7 +69,7 @@ def test_kit_is_booked_once_with_the_quantities_of_the_last_attempt(shop, till, 
 def test_lowering_a_quantity_between_attempts_changes_no_booking(shop, till):
     till.sell(1, CASE)
     sync_with_fault(till, "applied")
-    shop.store.put_item("CASE", components={"CAN": 12})
+    shop.store.put_item("CASE", components={"CAN": 12}, reason="correction")
     assert till.sync()
     assert stock(shop) == (76, 10)
 
@@ -78,7 +78,7 @@ def test_lowering_a_quantity_between_attempts_changes_no_booking(shop, till):
 def test_void_puts_back_the_parts_that_were_booked(shop, till, units):
     till.sell(1, MIXED)
     assert till.sync()
-    shop.store.put_item("CASE", components={"CAN": units})
+    shop.store.put_item("CASE", components={"CAN": units}, reason="correction")
     till.void(1)
     assert till.sync()
     assert stock(shop) == (100, 10)
@@ -105,12 +105,26 @@ def test_return_of_a_kit_is_limited_to_the_parts_of_its_sale(shop, till):
     assert stock(shop) == (100, 10)
 
 
+def test_office_and_till_together_take_back_no_more_than_was_sold(shop, till):
+    sale = till.sell(1, {"CASE": 2})
+    with pytest.raises(NotFound):  # The till has not sent the sale.
+        shop.store.take_back(sale, CASE)
+    assert till.sync()
+    shop.store.take_back(sale, CASE)
+    till.take_back(2, {"CASE": 2}, sale=sale)
+    assert not till.sync()
+    assert till.waiting() == {"2": ("sale", {"CAN": 24})}
+    with pytest.raises(QuantityExceeded):
+        shop.store.take_back(sale)
+    assert stock(shop) == (100, 10)
+
+
 def test_waiting_return_follows_a_change_of_its_kit(shop, till):
     sale = till.sell(1, {"CAN": 12})
     till.take_back(2, CASE, sale=sale)
     assert not till.sync()
     assert till.waiting() == {"2": ("sale", {"CAN": 12})}
-    shop.store.put_item("CASE", components={"CAN": 12})
+    shop.store.put_item("CASE", components={"CAN": 12}, reason="correction")
     assert till.sync()
     assert stock(shop) == (100, 10)
 
@@ -169,7 +183,7 @@ def test_sale_from_before_its_item_became_a_kit_is_not_booked_again(shop, till):
     assert stock(shop) == (98, 9)
 
 
-def test_sale_from_before_its_item_became_a_kit_needs_a_person_to_undo(shop, till):
+def test_sale_from_before_its_item_became_a_kit_can_be_returned_but_not_voided(shop, till):
     shop.stock(TRAY=2)
     sale = till.sell(1, {"TRAY": 1})
     till.sell(2, {"TRAY": 1})
@@ -178,9 +192,8 @@ def test_sale_from_before_its_item_became_a_kit_needs_a_person_to_undo(shop, til
     till.void(2)
     till.take_back(3, {"TRAY": 1}, sale=sale)
     assert not till.sync()
-    assert till.waiting() == {"2": ("person", {"TRAY": 1}), "3": ("sale", {"CAN": 6})}
+    assert till.waiting() == {"2": ("person", {"TRAY": 1})}
     till.dismiss(2)
-    till.book_anyway(3)
     assert till.sync()
     assert stock(shop) == (106, 10)
 
@@ -233,7 +246,7 @@ def test_restore_books_a_lost_kit_as_the_backup_defines_it(shop, till):
     till.sell(1, {"GIFT": 1})
     assert till.sync()
     backup = shop.back_up()
-    shop.store.put_item("CASE", components={"CAN": 30})
+    shop.store.put_item("CASE", components={"CAN": 30}, reason="correction")
     shop.store.put_item("TRAY", components={"CAN": 6})
     till.sell(2, CASE)
     till.sell(3, {"TRAY": 1})

@@ -22,3 +22,5 @@ class PastItem(NamedTuple):
     """The last seq that may have changed the measure unrecorded, or 0 if the measure is certain."""
     deleted_parts: tuple[str, ...] = ()
     """The parts of a kit that has been deleted since, if they have moved."""
+    fixed_components: tuple[tuple[str, int], ...] = ()
+    """That kit's components, if only a correction can change them."""

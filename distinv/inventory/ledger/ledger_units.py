@@ -38,7 +38,8 @@ def former_item(tables: Tables, sku: str, seq: int) -> ItemRow | None:
     deleted = [item for kind, item in changes if kind == Kind.DELETE_ITEM]
     name = deleted[0].name if deleted else ""
     part_set = _last_part_set(deleted[0]) if deleted else None
-    return ItemRow(sku, name, unit, scale, {}, False, 0, part_set=part_set)
+    fixed = deleted[0].components if deleted and deleted[0].part_set else ()
+    return ItemRow(sku, name, unit, scale, {}, False, 0, components=fixed, part_set=part_set)
 
 
 def _last_part_set(deleted: ItemRow) -> PartSet | None:

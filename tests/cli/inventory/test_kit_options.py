@@ -1,5 +1,7 @@
 """`distinv items put` defines kits."""
 
+from pathlib import Path
+
 import pytest
 from support.cli.command_line import CommandLine, stocked
 
@@ -28,3 +30,20 @@ def test_items_refuses_a_misplaced_component(
     ran = shop("items", action, "kit", "--component", part)
     assert ran.status == 2
     assert text in ran.err
+
+
+@pytest.mark.slow
+def test_kit_in_use_changes_only_as_a_correction(shop: CommandLine, tmp_path: Path) -> None:
+    stocked(shop, "fix-can")
+    put = "items", "put", "fix-case", "--component"
+    shop(*put, "fix-can=2")
+    shop("ship", "fix-case=1")
+    assert "new SKU" in shop(*put, "fix-can=3").err
+    assert "fix-can=3" in shop(*put, "fix-can=3", "--reason", "correction").out
+
+    path = tmp_path / "items.json"
+    path.write_text('[{"sku": "fix-case", "components": {"fix-can": 4}}]')
+    load = "import", str(path), "--kind", "items"
+    assert "--changed-kits correct" in shop(*load).err
+    assert shop(*load, "--changed-kits", "correct").status == 0
+    assert "fix-can=4" in shop("items", "show", "fix-case").out

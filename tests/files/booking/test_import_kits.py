@@ -7,7 +7,7 @@ from collections import Counter
 import pytest
 from support.files.reports import report_of
 
-from distinv import InventoryStore
+from distinv import AnswerNeeded, InventoryStore
 
 pytestmark = pytest.mark.usefixtures("current_files", "paid_at_till")
 
@@ -137,10 +137,37 @@ def test_return_and_emptied_line_of_a_kit_bring_back_its_parts(shop):
 
 def test_corrected_quantity_of_a_kit_is_asked_about_as_a_changed_order(shop):
     shop.book("orders", ORDERS, "1,CASE,1,paid")
-    shop.put_item("CASE", components={"CAN": 30})
+    shop.put_item("CASE", components={"CAN": 30}, reason="correction")
     assert shop.load("orders", ORDERS, "1,CASE,1,paid").questions[0].kind == "changed_order"
     shop.book("orders", ORDERS, "1,CASE,1,paid", changed_orders="update")
     assert shop.stock()[0] == 70
+
+
+@pytest.mark.parametrize("reference", ["1", "credit-7"])
+@pytest.mark.parametrize(("left", "cups"), [(3, 97), (2, 98)])
+def test_reduced_order_restocks_only_what_has_not_come_back(shop, reference, left, cups):
+    shop.book("orders", ORDERS, "1,CUP,5,paid")
+    shop.take_back("1", {"CUP": 2}, reference=reference)
+    shop.book("orders", ORDERS, "1,CUP,5,paid")
+    assert shop.stock()[1] == 97
+    for _ in range(2):
+        shop.book("orders", ORDERS, f"1,CUP,{left},paid", changed_orders="update")
+        assert shop.stock()[1] == cups
+
+
+@pytest.mark.parametrize("reference", ["1", "credit-7"])
+def test_order_that_is_reduced_by_its_return_raises_no_question(shop, reference):
+    shop.book("orders", ORDERS, "1,CASE,2,paid")
+    shop.take_back("1", {"CASE": 1}, reference=reference)
+    shop.book("orders", ORDERS, "1,CASE,1,paid")
+    assert shop.stock()[0] == 76
+
+
+def test_return_row_is_skipped_if_its_goods_were_taken_back_under_its_reference(shop):
+    shop.book("orders", ORDERS, "1,CASE,2,paid")
+    shop.take_back("1", {"CASE": 1}, reference="1-R")
+    shop.book("orders", ORDERS, "1,CASE,2,paid 1-R,CASE,-1,returned")
+    assert shop.stock()[0] == 76
 
 
 def test_order_from_before_the_kit_stays_as_it_was_booked(shop):
@@ -194,13 +221,78 @@ def test_unnumbered_sale_from_before_its_item_became_a_kit_is_recognized(shop):
         assert shop.stock() == [cans, 100, 100]
 
 
-@pytest.mark.parametrize("change", [{"name": "Case"}, {"components": {}}])
-def test_other_parts_stop_the_whole_list_even_if_the_kit_was_saved_since_a_sale(shop, change):
+DETOURS = {
+    "renamed": lambda shop: shop.put_item("CASE", name="Old"),
+    "emptied": lambda shop: shop.put_item("CASE", components={}),
+    "deleted": lambda shop: shop.delete_item("CASE"),
+}
+
+
+def list_with(parts):
+    return {"sku": "CASE", "name": "New", "components": parts}, {
+        "sku": "NEW",
+        "components": {"POT": 2},
+    }
+
+
+@pytest.mark.parametrize("detour", DETOURS)
+@pytest.mark.parametrize("parts", [{"CAN": 20}, {"CUP": 6}])
+def test_list_that_changes_a_kit_in_use_asks_before_it_books(shop, detour, parts):
     shop.ship({"CASE": 1})
-    shop.put_item("CASE", **change)
-    report = shop.load_items({"sku": "NEW"}, {"sku": "CASE", "components": {"CUP": 6}})
-    assert "only their quantities can change" in report.errors[0].message
-    assert "NEW" not in [item.sku for item in shop.iter_items()]
+    DETOURS[detour](shop)
+    seq = shop.seq
+    for options in {"dry_run": True}, {"on_error": "skip"}, {}:
+        with pytest.raises(AnswerNeeded, match="'CASE'") as asked:
+            shop.load_items(*list_with(parts), **options)
+        (question,) = asked.value.questions
+        for answer in question.answers:
+            assert shop.load_items(*list_with(parts), dry_run=True, **answer.options).errors == ()
+    assert shop.seq == seq
+
+
+@pytest.mark.parametrize("detour", DETOURS)
+@pytest.mark.parametrize("choice", ["correct", "keep"])
+def test_either_answer_books_the_other_rows_once_and_can_be_undone(shop, detour, choice):
+    shop.ship({"CASE": 1})
+    DETOURS[detour](shop)
+    before = shop.kits()
+    kept = None if detour == "emptied" else KITS["CASE"]
+    report = shop.load_items(*list_with({"CUP": 6}), changed_kits=choice)
+    assert (report.errors, report.applied) == ((), 2)
+    assert shop.kits().get("CASE") == (kept if choice == "keep" else {"CUP": 6})
+    assert (shop.get_item("CASE").name, shop.kits()["NEW"]) == ("New", {"POT": 2})
+    assert "changed_kits" not in str(report.layout.to_dict())
+    assert shop.load_items(*list_with({"CUP": 6}), changed_kits=choice).replayed == 2
+    assert shop.undo_import(report.import_id).remaining == ()
+    assert shop.kits() == before
+
+
+def test_kept_kit_is_asked_about_again_and_can_still_be_corrected(shop):
+    shop.ship({"CASE": 1})
+    items = list_with({"CAN": 20})
+    assert shop.load_items(*items, changed_kits="keep").errors == ()
+    with pytest.raises(AnswerNeeded):
+        shop.load_items(*items)
+    assert shop.load_items(*items, changed_kits="correct").errors == ()
+    assert shop.load_items(*items).errors == ()
+    assert shop.kits()["CASE"] == {"CAN": 20}
+
+
+@pytest.mark.parametrize("is_deleted", [False, True])
+@pytest.mark.parametrize("choice", [None, "keep"])
+def test_kit_changes_freely_until_a_part_has_moved(shop, is_deleted, choice):
+    if is_deleted:
+        shop.delete_item("CASE")
+        shop.ship({"CAN": 1})
+    assert shop.load_items(*list_with({"CUP": 6}), changed_kits=choice).errors == ()
+    assert shop.kits()["CASE"] == {"CUP": 6}
+
+
+def test_deleted_kit_is_created_again_unchanged_without_a_question(shop):
+    shop.ship({"CASE": 1})
+    shop.delete_item("CASE")
+    assert shop.load_items(*list_with(KITS["CASE"])).errors == ()
+    assert shop.kits()["CASE"] == KITS["CASE"]
 
 
 @pytest.mark.parametrize("name", ["items.csv", "items.jsonl", "items.xlsx"])
@@ -223,7 +315,7 @@ def test_exports_restore_kits_and_levels(shop, tmp_path, name):
         ({"sku": "POT", "components": {"CUP": 1}}, "has stock"),
         ({"sku": "NEW", "components": {"CUP": 1}, "scale": 3}, "decimals"),
         ({"sku": "NEW", "components": {"CUP": 1}, "reorder_point": 3}, "reorder point"),
-        ({"sku": "CASE", "components": {"CUP": 24}}, "new SKU"),
+        ({"sku": "CASE", "components": {"LID": 24}}, "not an item"),
         ({"sku": "NEW", "components": "24 cans"}, "JSON object"),
         ({"sku": "NEW", "components": {"CUP": 0.5}}, "0.5"),
     ],

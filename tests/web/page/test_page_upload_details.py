@@ -79,3 +79,13 @@ async def test_offers_are_neither_selected_nor_required(tab, client):
 async def test_declining_name_parts_keeps_the_barcodes(tab, client):
     await book(tab, LIST, "items", "nothing to the name", "barcode")
     assert await details(client, "A") == ("Cap", (EAN,))
+
+
+@pytest.mark.parametrize(("label", "cans"), [("Keep their", 24), ("typing error", 20)])
+async def test_list_that_changes_a_kit_in_use_is_booked_as_answered(tab, client, label, cans):
+    await client.put_item("CAN")
+    await client.put_item("CASE", components={"CAN": 24})
+    await client.receive({"CASE": 1})
+    await book(tab, 'sku,name,components\nCASE,Case,"{""CAN"": 20}"\nA,Cap,\n', "items", label)
+    assert (await client.get_item("CASE")).components == {"CAN": cans}
+    assert await details(client, "A") == ("Cap", ())
