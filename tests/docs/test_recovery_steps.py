@@ -115,7 +115,7 @@ class Shop:
                 self.wait_for(lambda _: len(self.voters()) == 3)
                 self.run("remove", name)
                 self.wait_for(lambda _: self.voters() == set(NEW_OFFICE))
-            case ["distinv", "fulfill" | "release" | "reverse" as verb, example, *rest]:
+            case ["distinv", "fulfill" | "release" as verb, example, *rest]:
                 self.run(verb, self._real_id(example), *rest)
             case ["distinv", "count", "record" | "apply" as verb, example, *rest]:
                 self.run("count", verb, self._real_id(example), *rest)
@@ -129,9 +129,6 @@ class Shop:
         with self.client() as inventory:
             if example == "7":
                 ids = [count.id for count in inventory.iter_counts()]
-            elif example == "812":
-                entries = inventory.iter_ledger(reference="checkout:web:1002")
-                ids = [entry.seq for entry in entries if entry.kind in ("fulfill", "ship")]
             else:
                 reference = {"31": "order-11", "32": "order-12"}[example]
                 ids = [each.id for each in inventory.iter_reservations(reference=reference)]
@@ -259,9 +256,8 @@ def trade(shop: Shop) -> None:
         inventory.fulfill(order, idempotency_key="order-17", occurred_at=at("10:30"))
         checkout.reserve("1002", {"MUG": 2, "PLATE": 2})
         checkout.reconcile(WEB_ORDERS.get, grace=0)
-        *_, parcel = inventory.iter_ledger(reference=checkout.reference("1002"))
         returned = {"MUG": 1, "PLATE": 1}
-        inventory.reverse(parcel.seq, returned, reason="returned", occurred_at=at("12:00"))
+        inventory.take_back(checkout.reference("1002"), returned, occurred_at=at("12:00"))
         sale = till.sell("2", {"MUG": 9, "BOWL": 2}, occurred_at=at("12:30"))
         till.take_back("3", {"BOWL": 1}, sale=sale, occurred_at=at("13:00"))
         assert till.sync()
