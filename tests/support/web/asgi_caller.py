@@ -12,7 +12,7 @@ import anyio
 from attrs import frozen
 
 _NEEDS_KEY = re.compile(
-    r"/(receive|expect|dispatch|ship|purchase|adjust|transfer|reverse|execute|backorders|fulfill|release|record)\b"
+    r"/(receive|expect|dispatch|ship|purchase|adjust|transfer|reverse|take-back|execute|backorders|fulfill|release|record)\b"
     r"|/reservations$"
 )
 

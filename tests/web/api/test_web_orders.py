@@ -408,5 +408,35 @@ async def test_kit_is_defined_and_sold_over_http(call):
     assert (await level(call))["on_hand"] == 2
     assert (await call("PUT", "/items/CASE", {"components": {"MUG": 0}})).status == 400
     seen = (await call("GET", "/items/CASE")).headers["etag"]
-    await call("PUT", "/items/CASE", {"components": {"MUG": 2}})
+    halved = {"components": {"MUG": 2}}
+    refused = await call("PUT", "/items/CASE", halved)
+    assert refused.status == 409
+    assert "give the reason 'correction'" in refused.json["detail"]
+    corrected = await call("PUT", "/items/CASE", halved | {"reason": "correction"})
+    assert corrected.json["components"] == {"MUG": 2}
     assert (await call("PUT", "/items/CASE", {"name": "Case"}, if_match=seen)).status == 412
+
+
+async def test_order_is_taken_back_once_and_never_beyond_its_shipments(call):
+    order = {"order": "1001"}
+    till = holder(call, "sell")
+    assert (await call("POST", "/take-back", order)).status == 404
+    for _parcel in range(2):
+        await call("POST", "/ship", mugs(3, reference="1001"))
+    for _ in range(2):
+        body = order | mugs(4, location="back")
+        assert (await till("POST", "/take-back", body, idempotency_key="return")).status == 200
+    assert (await level(call, "location=back"))["on_hand"] == 19
+    for wrong in {}, {"order": ""}, {"order": 1001}, order | {"lines": {}}, order | {"lines": []}:
+        assert (await call("POST", "/take-back", wrong)).code == "invalid_request", wrong
+    excess = await call("POST", "/take-back", order | mugs(3))
+    assert (excess.status, excess.code) == (409, "quantity_exceeded")
+    assert (await call("POST", "/execute", {"ops": [{"op": "take_back"} | order]})).status == 200
+    assert (await level(call))["on_hand"] == 6
+
+
+def test_openapi_describes_returns_and_corrections():
+    schemas = document()["components"]["schemas"]
+    assert schemas["TakeBack"]["required"] == ["order"]
+    assert schemas["TakeBack"]["properties"]["order"]["type"] == "string"
+    assert "correction" in schemas["ItemChange"]["properties"]["reason"]["description"]

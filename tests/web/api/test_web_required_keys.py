@@ -14,6 +14,7 @@ ALWAYS = {
     "/expect": ONE | {"reference": "PO-7"},
     "/dispatch": ONE | {"source": "main", "destination": "annex", "reference": "truck-3"},
     "/reverse/{seq}": ONE,
+    "/take-back": ONE | {"order": "1001"},
     "/execute": {"ops": [{"op": "ship"} | ONE]},
 }
 SOMETIMES = {
@@ -36,6 +37,7 @@ async def stocked(call):
 
 async def test_post_that_moves_stock_needs_an_idempotency_key(stocked):
     sale = (await stocked("POST", "/ship", ONE)).json
+    await stocked("POST", "/ship", ONE | {"reference": "1001"})
     for route, body in (ALWAYS | SOMETIMES).items():
         path = route.format(id=1, seq=sale["seq"])
         before = (await stocked("GET", "/digest")).json
