@@ -14,6 +14,8 @@ class Reversal(NamedTuple):
     """The reversed units by SKU and location, or None if nothing of the command is left."""
     is_return: bool
     """Whether the last of its reversals was a return, and not the undo of a mistake."""
+    seq: int
+    """The seq of the last of its reversals."""
 
     def units_at(self, sku: str, location: str, moved: int) -> int:
         """Return the reversed units of a line. One that moved nothing counts as a single unit."""
@@ -39,5 +41,7 @@ async def read_reversals(
         for effect in command.effects:
             if last_of.get(effect.reverses) == command.seq:
                 is_return = effect.about.reason == RETURNED or bool(effect.is_return)
-                reversals[effect.reverses] = Reversal(effect.reversed_so_far, is_return)
+                reversals[effect.reverses] = Reversal(
+                    effect.reversed_so_far, is_return, command.seq
+                )
     return reversals

@@ -50,6 +50,10 @@ async def _show(visit: Visit) -> Response:
     quantities = [(each.version, each.available) for each in levels]
     reorder_point = copy.reorder_points.get(item.sku)
     part_stocks = [stock_of(copy, visit.item(sku), visit.location) for sku in item.components]
+    enough_for = {
+        sku: copy.can_be_made({sku: units}, visit.location)
+        for sku, units in item.components.items()
+    }
     kit_stocks = [stock_of(copy, kit, visit.location) for kit in kits_with(copy, item.sku)]
     visit.stop_if_unchanged(
         item.version,
@@ -59,6 +63,7 @@ async def _show(visit: Visit) -> Response:
         shortage,
         reorder_point,
         part_stocks,
+        enough_for,
         kit_stocks,
     )
     if visit.location:
@@ -71,6 +76,7 @@ async def _show(visit: Visit) -> Response:
         stocks=stocks,
         here=here,
         part_stocks=part_stocks,
+        enough_for=enough_for,
         kit_stocks=kit_stocks,
         has_many_levels=len(stocks) > _LEVELS_ABOVE_FORMS,
         available=available,

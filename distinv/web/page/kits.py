@@ -10,8 +10,7 @@ from distinv.model import Item
 
 def in_parts(copy: StockCopy, lines: Mapping[str, int]) -> Counter[str]:
     """Return the units that some lines move, by the SKUs that the ledger will have."""
-    items = [copy.items[sku] for sku in lines if sku in copy.items]
-    kits = {item.sku: tuple(item.components.items()) for item in items if item.components}
+    kits = {sku: tuple(copy.kits[sku].components.items()) for sku in lines if sku in copy.kits}
     units = Counter[str]()
     for sku, quantity in lines.items():
         for part, part_units in parts_of(sku, quantity, kits):
@@ -21,5 +20,4 @@ def in_parts(copy: StockCopy, lines: Mapping[str, int]) -> Counter[str]:
 
 def kits_with(copy: StockCopy, part: str) -> list[Item]:
     """Return the kits that contain an item, sorted by SKU."""
-    kits = [item for item in copy.items.values() if part in item.components]
-    return sorted(kits, key=lambda kit: kit.sku)
+    return [copy.kits[sku] for sku in sorted(copy.kits) if part in copy.kits[sku].components]

@@ -230,7 +230,7 @@ def stock_of(copy: StockCopy, item: Item, location: str) -> OverviewRow:
     levels = [copy.level(item.sku, location)] if location else copy.levels(item.sku)
     available = sum(level.available for level in levels if copy.is_sellable(level.location))
     if item.components:
-        available = copy.available(item.sku, [location] if location else None)
+        available = copy.can_be_made(item.components, location)
     return OverviewRow(
         item,
         sum(level.on_hand for level in levels),
@@ -238,7 +238,7 @@ def stock_of(copy: StockCopy, item: Item, location: str) -> OverviewRow:
         sum(level.waiting for level in levels),
         sum(level.shortfall for level in levels),
         available,
-        copy.available(item.sku),
+        copy.can_be_made(item.components) if item.components else copy.available(item.sku),
         copy.reorder_points.get(item.sku),
         sum(level.on_hand for level in levels if not copy.is_sellable(level.location)),
         sum(level.incoming for level in levels),

@@ -221,5 +221,6 @@ async def test_live_stock_offers_the_kits_that_the_parts_make():
             assert stock.available("CASE") == 2
             assert stock.available("CASE", locations=["main"], keep=3) == 1
             assert stock.copy.shortage("CASE", "main") is None
-            await stock.wait((await client.put_item("CASE", components={"CAN": 12})).version)
+            case = await client.put_item("CASE", components={"CAN": 12}, reason="correction")
+            await stock.wait(case.version)
             assert stock.available("CASE") == 4

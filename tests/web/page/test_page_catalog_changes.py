@@ -139,9 +139,9 @@ async def test_unused_item_is_deleted(shop, components):
     assert "TEA" not in [item.sku for item in await shop.client.list_items()]
 
 
-@pytest.mark.parametrize("use", ["sold", "counted", "kit"])
+@pytest.mark.parametrize("use", ["sold", "counted"])
 async def test_used_item_is_not_deleted(shop, use):
-    await change(shop, calls.put_item("TEA", components={"MUG": 1} if use == "kit" else None))
+    await change(shop, calls.put_item("TEA"))
     form = await visit(shop, EDIT)
     if use == "counted":
         await shop.client.record_count((await shop.client.open_count()).id, {"TEA": 3})

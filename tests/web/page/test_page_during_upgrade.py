@@ -61,3 +61,14 @@ async def test_one_less_removes_a_line_with_its_last_unit(client, tab):
     await send(tab, "scan", code="MUG")
     assert "Line removed" in await send(tab, "take-back")
     assert not (await client.get_count(1)).lines
+
+
+async def test_item_form_passes_on_the_earlier_rule_for_kits(client, tab):
+    await client.put_item("CUP")
+    await client.put_item("SET", components={"MUG": 2})
+    await client.purchase({"SET": 1})
+    await anyio.sleep(1)  # This is virtual time.
+    await tab.open("/ui/edit-item?sku=SET")
+    refused = await send(tab, "item", **{"part.0": "CUP"})
+    assert "Only their quantities can change." in refused
+    assert "typing error" not in refused

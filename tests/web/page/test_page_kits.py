@@ -21,6 +21,7 @@ pytestmark = [pytest.mark.anyio, pytest.mark.slow]
 CASE_CODE = "4006381333931"
 NEW_CODE = "5012345678900"
 NEW = "/ui/new-item"
+TYPING_ERROR = "The earlier parts were a typing error"
 
 
 @pytest.fixture
@@ -57,6 +58,11 @@ def rows(*parts):
 
 async def components(shop, sku):
     return (await shop.client.get_item(sku)).components
+
+
+async def correct(shop, sku, parts):
+    item = await shop.client.put_item(sku, components=parts, reason="correction")
+    await shop.stock.wait(item.version)
 
 
 async def counted(shop):
@@ -122,25 +128,83 @@ async def test_item_becomes_a_kit_and_an_ordinary_item_again(shop):
 
 async def test_item_form_keeps_or_reports_parts_that_someone_else_has_changed(shop):
     form = await visit(shop, "/ui/edit-item?sku=CASE")
-    await shop.client.put_item("CASE", components={"CAN": 12})
+    await correct(shop, "CASE", {"CAN": 12})
     await send(form, "item", name="Tray")
-    conflict = await send(form, "item", **rows(("CAN", "6")))
+    conflict = await send(form, "item", correction="yes", **rows(("CAN", "6")))
     assert "someone else has changed this item (Parts: 12 × CAN)" in conflict.text
     assert await components(shop, "CASE") == {"CAN": 12}
     await send(conflict, "item")
     assert await components(shop, "CASE") == {"CAN": 6}
 
 
-async def test_item_form_explains_that_a_sold_kit_keeps_its_parts(shop):
+@pytest.mark.parametrize(("part", "units"), [("MUG", 24), ("CAN", 12)])
+async def test_item_form_changes_a_sold_kit_only_as_a_correction(shop, part, units):
     await shop.client.purchase({"CASE": 1})
     form = await visit(shop, "/ui/edit-item?sku=CASE")
-    refused = await send(form, "item", name="Mugs", **rows(("MUG", "24")))
-    assert "You can correct their quantities. For other parts, create a new item." in refused.text
-    assert form_of(refused, "item").fields["part.0"] == "MUG"
+    assert TYPING_ERROR not in form.text
+    refused = await send(form, "item", name="Tray", **rows((part, str(units))))
+    assert "For new contents, create a new item." in refused.text
+    assert TYPING_ERROR in refused.text
+    assert form_of(refused, "item").fields["part.0"] == part
+    assert (await send(refused, "item")).status == 409
     assert (await shop.client.get_item("CASE")).name == "Cola case"
     assert 'type="checkbox" name="discontinued"' in refused.html
-    await send(refused, "item", **rows(("CAN", "12")))
-    assert await components(shop, "CASE") == {"CAN": 12}
+    mistyped = await send(refused, "item", correction="yes", **rows((part, "x")))
+    assert form_of(mistyped, "item").fields["correction"] == "yes"
+    for _ in range(2):
+        assert "Saved." in (await send(refused, "item", correction="yes")).text
+    assert await components(shop, "CASE") == {part: units}
+
+
+async def test_refused_change_of_a_kit_is_german(shop):
+    form = await visit(shop, "/ui/edit-item?sku=CASE&lang=de")
+    refused = await send(form, "item", **rows(("CAN", "12")))
+    assert "Legen Sie für einen neuen Inhalt einen neuen Artikel an." in refused.text
+    assert "Die bisherigen Bestandteile waren ein Tippfehler" in refused.text
+
+
+async def test_sold_kit_is_deleted_but_its_sku_keeps_its_contents(shop):
+    await shop.client.purchase({"CASE": 1})
+    assert "Deleted." in (await send(await visit(shop, "/ui/edit-item?sku=CASE"), "delete")).text
+    assert "CASE" not in keys(await shop.text("/?location=main"))
+    refused = await send(await visit(shop, NEW), "item", sku="CASE", **rows(("CAN", "12")))
+    assert TYPING_ERROR in refused.text
+    await send(refused, "item", **rows(("CAN", "24")))
+    assert await components(shop, "CASE") == {"CAN": 24}
+
+
+@pytest.mark.parametrize(
+    ("path", "expected"),
+    [
+        ("/?q=case", "Cola case CASE Kit – – 1"),
+        ("/ui/article?sku=CASE", "Blue mug MUG 4 5 1"),
+        ("/ui/article?sku=MUG", "Cola case CASE 4 1"),
+        ("/ui/history?sku=CASE", "A kit is booked as its parts: Blue mug (MUG)"),
+        ("/ui/orders?sku=CASE", "A kit is booked as its parts: Blue mug (MUG)"),
+        (f"{COUNT}&last=CASE", "Blue mug (MUG): Not counted yet"),
+    ],
+)
+async def test_open_view_follows_a_corrected_kit(shop, path, expected):
+    await shop.stock.wait((await shop.client.open_count()).version)
+    etag = (await shop.get(path)).headers["etag"]
+    assert (await shop.get(path, if_none_match=etag)).status == 304
+    await correct(shop, "CASE", {"MUG": 4})
+    assert (await shop.get(path, if_none_match=etag)).status == 200
+    assert expected in (await visit(shop, path)).text
+
+
+async def test_scans_and_reordering_use_the_corrected_parts(shop):
+    await shop.client.open_count()
+    screen = await (await visit(shop, "/ui/scan?kind=sale")).scan(CASE_CODE)
+    assert "= 24 × Cola" in screen.text
+    await correct(shop, "CASE", {"MUG": 2})
+    screen = await screen.scan(CASE_CODE)
+    assert "CASE · 2 available = 4 × Blue mug" in screen.text
+    await screen.send("book")
+    assert keys(await shop.text("/ui/reorder")) == ["MUG"]
+    await scan(shop, CASE_CODE)
+    assert await counted(shop) == {"MUG": 2}
+    assert 'id="kits"' not in await shop.text("/ui/article?sku=CAN")
 
 
 async def test_nested_kit_is_refused_in_german(shop):
@@ -239,12 +303,48 @@ async def test_kit_is_available_but_adds_to_no_total(shop):
     await shop.client.put_location("back")
     await shop.client.transfer({"CAN": 20}, "main", "back")
     html = await shop.text("/?location=")
-    assert ["Cola case CASE Kit", "–", "–", "2"] in cells(html, "articles")
+    assert ["Cola case CASE Kit", "–", "–", "1"] in cells(html, "articles")
     for location, cases in ("main", "1"), ("back", "0"):
         assert cells(await shop.text(f"/?q=cola&location={location}"), "articles")[2][-1] == cases
     for show in "low", "sold-out":
         assert keys(await shop.text(f"/?show={show}&location=")) == []
     assert {row["SKU"] for row in await download(shop, "stock")} == {"CAN", "FLOUR", "MUG"}
+
+
+async def test_kit_is_listed_at_a_workplace_that_has_all_its_parts(shop):
+    async def listed(change):
+        await shop.stock.wait((await change).seq)
+        return keys(await shop.text("/?location=back"))
+
+    client = shop.client
+    await client.put_location("back")
+    assert await listed(client.transfer({"MUG": 1}, "main", "back")) == ["MUG"]
+    assert await listed(client.transfer({"CAN": 1}, "main", "back")) == ["CAN", "CASE", "MUG"]
+    await correct(shop, "CASE", {"FLOUR": 1})
+    await correct(shop, "SET", {"CAN": 1, "MUG": 1})
+    assert keys(await shop.text("/?location=back")) == ["CAN", "MUG", "SET"]
+    assert await listed(client.ship({"MUG": 1}, location="back")) == ["CAN"]
+    count = await client.open_count(location="back")
+    await correct(shop, "SET", {"CAN": 1})
+    assert "Not counted yet: 1" in await shop.text(f"/ui/stocktake?id={count.id}")
+
+
+async def test_kits_at_all_locations_are_the_sum_of_what_each_can_sell(shop):
+    client = shop.client
+    await client.put_location("back")
+    await client.put_location("damaged", sellable=False)
+    await client.receive({"SET": 9}, location="damaged")
+    await client.receive({"FLOUR": 5500, "CAN": 10}, location="back")
+    await shop.stock.wait((await client.receive({"MUG": 3}, location="back")).seq)
+    screen = await visit(shop, "/ui/article?sku=SET&location=")
+    assert "2 available Kit" in screen.text
+    assert "Each location makes kits only from its own parts." in screen.text
+    assert [row[-1] for row in cells(screen.html, "levels")[1:]] == ["8", "3"]
+    part = await shop.text("/ui/article?sku=MUG&location=")
+    assert cells(part, "kits")[1:] == [["Baking set SET", "2", "2"]]
+    assert shop.stock.available("SET") == await client.available("SET") == 4
+    await correct(shop, "CASE", {"CAN": 16})
+    assert keys(await shop.text("/?location=&sort=least"))[:2] == ["SET", "CASE"]
 
 
 async def test_page_of_a_kit_shows_its_parts_and_follows_their_stock(shop):
@@ -320,6 +420,21 @@ async def test_sold_kit_is_returned_by_its_parts(shop):
     amounts = {"Flour": "0.75", "Blue": "2"}
     await send(screen, "return", **{f"quantity.{n}": amounts[x] for n, x in enumerate(lines)})
     assert (await on_hand(shop, "MUG"), await on_hand(shop, "FLOUR")) == (4, 1000)
+
+
+async def test_item_that_has_become_a_kit_is_returned_as_its_parts(shop):
+    await shop.client.put_item("BOX")
+    await shop.client.receive({"BOX": 2})
+    sale = await shop.client.purchase({"BOX": 2})
+    await correct(shop, "BOX", {"CAN": 6})
+    path = f"/ui/booking?seq={sale.seq}"
+    booked = await send(await visit(shop, path), "return", **{"quantity.0": "1"})
+    assert "Cola (CAN): +6 → 56 on hand" in booked.text
+    assert "Ausgepackt" in await shop.text("/ui/history?lang=de")
+    assert await on_hand(shop, "CAN") == 56
+    assert "1 taken back, 1 left" in (await visit(shop, f"{path}&lang=en")).text
+    await booked.undo()
+    assert await on_hand(shop, "CAN") == 50
 
 
 def queued_at(time):

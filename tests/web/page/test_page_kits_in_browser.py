@@ -79,3 +79,19 @@ def test_queued_sale_and_count_of_a_kit_are_booked_once(shop):
     check_is_usable(counter.page)
     (line,) = shop.client.get_count(1).lines
     assert (line.counted, line.expected, shop.client.available("CAN")) == (26, 26, 26)
+
+
+def test_typing_error_in_a_kit_is_corrected_after_the_refusal(shop):
+    watching = shop.phone("/ui/article?sku=CASE").page
+    page = shop.phone("/ui/edit-item?sku=CASE").page
+    page.locator("[name='units.0']").fill("12")
+    page.get_by_role("button", name="Save").click()
+    typing_error = page.get_by_label("The earlier parts were a typing error")
+    expect(page.locator("#problem")).to_be_in_viewport()
+    expect(typing_error).to_be_in_viewport()
+    check_is_usable(page)
+    typing_error.check()
+    page.get_by_role("button", name="Save").click()
+    expect(page.locator("#saved")).to_be_visible()
+    assert shop.client.get_item("CASE").components == {"CAN": 12}
+    expect(watching.locator("#summary")).to_contain_text("4 available")
