@@ -5,7 +5,9 @@ Retries, lost connections and leader changes never apply a command twice.
 
 import anyio
 import pytest
-from machinery import CLUSTERS, SERVERS, through
+from machinery import CLUSTERS, ELECTING_CLUSTERS, SERVERS, through
+
+from distinv import QuantityExceeded
 
 pytestmark = pytest.mark.anyio
 
@@ -59,3 +61,28 @@ async def test_command_without_a_key_is_applied_once_if_its_server_crashes_befor
 
     assert receipt.seq == before.seq + 1
     assert await shop.till.available("MUG") == 4
+
+
+@through(*ELECTING_CLUSTERS)
+@pytest.mark.parametrize("is_applied", [False, True], ids=["in flight", "applied"])
+async def test_order_that_two_desks_take_back_returns_once_if_the_leader_dies(shop, is_applied):
+    async def take_back(desk):
+        try:
+            await desk.take_back("1001")
+        except QuantityExceeded:
+            return "refused"
+        return "booked"
+
+    desks = [shop.till, await shop.open_till()]
+    await shop.till.ship({"MUG": 2}, reference="1001")
+    last_parcel = await shop.till.ship({"MUG": 1}, reference="1001")
+    leader = await shop.leader()
+    shop.lose_replies()
+    returns = [await shop.send(take_back(desk)) for desk in desks]
+    if is_applied:
+        await shop.wait_until_applied(last_parcel.seq + 1)
+    await shop.crash(leader)
+    shop.repair_network()
+
+    assert sorted([await each for each in returns]) == ["booked", "refused"]
+    assert await shop.till.available("MUG") == 5

@@ -138,6 +138,8 @@ def operation_cases(shop: PreparedStore) -> dict[str, BaseOperation]:
         "reverse sale": c.Reverse(shop.sale_seq, c.Metadata("correction")),
         "reverse stocktake": c.Reverse(shop.count_seq),
         "reverse lines": c.ReverseLines(shop.sale_seq, mug),
+        "take back": c.TakeBack("order", ()),
+        "take back lines": c.TakeBack("order", mug, "quarantine"),
         "archive": c.Archive(1, shop.first_fingerprint, 0),
         "open count": c.OpenCount("main"),
         "record count": c.RecordCount(count, counted),

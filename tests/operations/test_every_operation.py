@@ -139,6 +139,8 @@ def test_command_requires_exactly_the_permission_it_declares(name):
     for steps in examples(name)[:2]:
         operation = operation_of(steps)
         others = [each for each in RIGHTS if each != operation.right]
+        if name == "take_back":  # Whoever may reverse any command may also take goods back.
+            others.remove("count")
         with store_after(steps[:-1]) as store:
             denial = store.machine.check_command_access(
                 Command((operation,)), make_claims("till", others)
@@ -195,7 +197,10 @@ def test_command_is_denied_at_a_location_that_the_credential_does_not_cover(name
                 own = [each for each in LOCATIONS if each != foreign]
                 claims = make_claims("till", operation.right, locations=own)
                 denial = store.machine.check_command_access(Command((operation,)), claims)
-                assert (f"not at {foreign}" in denial) == (foreign in changed), steps[-1]
+                if name == "take_back" and operation.destination is None:  # It may go anywhere.
+                    assert ("specify the location" in denial) == operation.restock
+                else:
+                    assert (f"not at {foreign}" in denial) == (foreign in changed), steps[-1]
 
 
 # --- declarations ---------------------------------------------------------------------------------
@@ -211,7 +216,10 @@ def test_ledger_records_the_declared_kind_and_reason_of_each_operation(name):
         if operation.reason is None:
             assert not any(line.delta for effect in effects for line in effect.lines)
         reasons = {row.reason for row in ledger_rows(record) if row.kind != "shortfall"}
-        assert reasons <= {operation.about.reason or operation.reason}
+        if name == "take_back":  # It stores its own default, because its kind has another.
+            assert reasons == {operation.about.reason.lower() or "returned"}
+        else:
+            assert reasons <= {operation.about.reason or operation.reason}
 
 
 def late_changes(steps):

@@ -21,6 +21,11 @@ def on_truck(shop):
     return "truck"
 
 
+def sold(shop):
+    shop.ship(FIVE, reference="1001")
+    return "1001"
+
+
 def on_order(shop):
     shop.expect(FIVE, reference="PO-1")
     return "PO-1"
@@ -42,6 +47,7 @@ MOVEMENTS = {
     c.FulfillLines: lambda shop: calls.fulfill(shop.reserve(FIVE, commit=True), FIVE, **MORNING),
     c.Reverse: lambda shop: calls.reverse(shop.ship(FIVE), reason="returned", **MORNING),
     c.ReverseLines: lambda shop: calls.reverse(shop.ship(FIVE), FIVE, **MORNING),
+    c.TakeBack: lambda shop: calls.take_back(sold(shop), **MORNING),
 }
 """For each operation, a function that prepares the shop and returns a movement of the morning."""
 

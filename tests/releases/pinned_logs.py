@@ -217,7 +217,24 @@ def third_scripted_log(protocol: int) -> list[Entry]:
     run(calls.transfer({"C": 3}, "main", "branch"))
     run(calls.receive({"A": 1}, occurred_at=datetime_of(log.machine.time_us + 7 * DAY_US)))
 
+    # Protocol 11 rejects other quantities for a kit in use, but lets a correction change a part.
+    run(calls.put_item("PAIR", components={"A": 2}))
+    run(calls.ship({"PAIR": 1}))
+    run(calls.put_item("PAIR", components={"A": 3}))
+    run(calls.put_item("PAIR", components={"B": 2}, reason="correction"))
+
+    # Protocol 11 unpacks returned goods that have become a kit since their sale.
+    run(calls.execute([calls.put_item("BOX"), calls.receive({"BOX": 2})]))
+    sale = run(calls.ship({"BOX": 2}))
+    run(calls.put_item("BOX", components={"B": 6}))
+    run(calls.reverse(sale, {"BOX": 1}))
+    run(calls.reverse(sale, reason="returned"))
+
     if protocol >= Since.INCOMING:
+        run(calls.execute([calls.ship({"B": 2}, reference=order) for order in ("1001", "1002")]))
+        run(calls.ship({"B": 1}, reference="1002", reason="damaged"))
+        run(calls.take_back("1001", {"B": 1}))
+        run(calls.take_back("1002"))
         run(calls.expect({"A": 50, "B": 5}, reference="PO-1", supplier="Clay Works"))
         run(calls.backorder({"A": 1_000}, at_most="incoming"))
         delivery = run(calls.receive({"A": 30}, reference="PO-1"))

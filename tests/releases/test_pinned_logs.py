@@ -5,6 +5,7 @@ A server may meet such entries at any time: in its own journal, from its leader 
 
 import subprocess
 import sys
+from collections import Counter
 from pathlib import Path
 
 import msgspec
@@ -31,7 +32,10 @@ RULES = [
     *("ABSORBING_OVERWRITES", "REASON_AFTER_COUNT", "RECOVERY_SIGNALS"),
 ]
 """The features that change what the pinned logs store, before their protocol and from it on."""
-UNRELEASED_RULES = ["TRANSFERS_SPARE_BACKORDERS", "NO_FUTURE_ARRIVALS"]
+UNRELEASED_RULES = [
+    *("TRANSFERS_SPARE_BACKORDERS", "NO_FUTURE_ARRIVALS"),
+    *("CORRECTED_KITS", "UNPACKED_RETURNS"),
+]
 """The same for the unreleased protocol, which has no pinned log yet."""
 
 
@@ -70,7 +74,14 @@ BROKEN_RULES = {
 
 Each has its protocol, a name in `distinv.inventory`, and a value for that name that breaks it.
 """
-UNRELEASED_BROKEN_RULES = {}
+UNRELEASED_BROKEN_RULES = {
+    "a write-off is no shipment": (11, "apply.returns.meaning_of", lambda _: ""),
+    "a return counts for its own order": (
+        11,
+        "apply.returns._returns_of_others",
+        lambda *_: Counter(),
+    ),
+}
 """The same for the unreleased protocol."""
 
 

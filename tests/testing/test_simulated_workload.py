@@ -83,7 +83,7 @@ def test_short_runs_create_shortfalls_and_pay_them_off() -> None:
     assert paying >= {"receive", "reverse", "release", "expire", "set_on_hand", "apply_count"}
 
 
-def test_short_runs_often_succeed_with_each_operation_on_incoming_goods() -> None:
+def test_short_runs_often_succeed_with_returns_and_each_operation_on_incoming_goods() -> None:
     accepted: Counter[object] = Counter()
     for seed in range(40):
         history = History(Limits())
@@ -102,3 +102,4 @@ def test_short_runs_often_succeed_with_each_operation_on_incoming_goods() -> Non
     forms = [form for form, since in commands.OPERATION_SINCE.items() if since == Since.INCOMING]
     counts = {each: accepted[each] for each in [*forms, "receive", "reverse"]}
     assert min(counts.values()) >= 8, counts
+    assert accepted[commands.TakeBack] >= 40, counts

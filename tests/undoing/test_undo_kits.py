@@ -49,9 +49,19 @@ def test_undo_keeps_an_item_that_has_become_a_part(shop):
     assert "has used it since" in reasons(undo(shop, seq, is_listing=True))
 
 
-def test_undo_leaves_parts_that_have_moved_since(shop):
+def test_undo_corrects_a_kit_whose_parts_have_moved_since(shop):
     shop.put_item("CASE", components={"MUG": 6})
     seq = shop.put_item("CASE", components={"JUG": 6}).version
     shop.ship({"CASE": 1})
-    assert "new SKU" in reasons(undo(shop, seq))
-    assert kits(shop) == {"CASE": {"JUG": 6}}
+    assert results(undo(shop, seq)) == ["undone"]
+    assert kits(shop) == {"CASE": {"MUG": 6}}
+
+
+def test_undo_takes_back_a_return_that_was_unpacked(shop):
+    shop.ship({"JUG": 20}, reference="1001")
+    shop.put_item("JUG", components={"MUG": 2})
+    seq = shop.take_back("1001", {"JUG": 1}).seq
+    assert results(undo(shop, seq)) == ["undone"]
+    assert shop.available("MUG") == 20
+    shop.take_back("1001")
+    assert shop.available("MUG") == 60

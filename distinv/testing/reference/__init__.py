@@ -10,6 +10,7 @@ definition of the inventory's rules. A good order is:
    `incoming` and `records` have purchase orders and shipments, and `reorders` the suggestions.
 3. `timeline` describes when things happened. `counting` and `shelf` relate movements to counts.
 4. `reversals` defines `reverse`, with `reversal_plan`, `corrections`, `allowances` and `undoing`.
+   `returns` defines `take_back`.
 
-The model has only the current rules. The tests pin logs for those of earlier protocols.
+The model has only the rules of protocol 10 and later. The tests pin logs for the earlier ones.
 """

@@ -114,9 +114,9 @@ def leave(state: State, seq: int, rest: Parts) -> None:
     if completing_seq == state.seq:
         raise Rejection("already_exists")  # An earlier operation of this command used it up.
     if completing_seq is None and not any(rest.values()):
-        total = ReversedTotal(state.seq, units=None)
+        total = ReversedTotal(state.seq, None, state.about["reference"])
     else:
         units = {part: size - rest[part] for part, size in sizes(state, seq).items()}
-        total = ReversedTotal(state.seq, units)
+        total = ReversedTotal(state.seq, units, state.about["reference"])
     state.reversed_totals[seq] = (*state.reversed_totals.get(seq, ()), total)
     state.effects.undone.append(seq)

@@ -9,7 +9,7 @@ from distinv.model import MAIN, TRANSIT
 from distinv.testing.reference.declarations import COMMANDS, Draw, command, query
 from distinv.testing.reference.rejections import Rejection, check_version, find
 from distinv.testing.reference.rows import Row, matching
-from distinv.testing.reference.state import FormerUnit, ReorderTerms, State, Unit
+from distinv.testing.reference.state import DeletedKit, FormerUnit, ReorderTerms, State, Unit
 from distinv.wire.versions import Since
 
 _CODES = ("036000291452", "0036000291452", " 036000291452", "4006381333931", "X-1", "07", "7")
@@ -42,6 +42,7 @@ def _draw_item_change(draw: Draw, state: State) -> Row:
     arguments = _draw_item(draw, state) | draw.one(*changes)
     if state.protocol >= Since.KITS and draw.one(True, False, False, False):
         arguments["components"] = draw_components(draw, arguments["sku"])
+        arguments |= draw.one({}, {"reason": "correction"})
     return arguments
 
 
@@ -94,9 +95,8 @@ def delete_item(state: State, sku: str, if_version: int | None = None) -> None:
     _retire_unit(state, sku)
     check_no_part(state, sku)
     retire_kit(state, sku)
-    use = state.kit_uses.get(sku)
-    if use is not None and use.deleted_at is None:
-        state.kit_uses[sku] = use._replace(deleted_at=state.seq)
+    if use := state.kit_uses.pop(sku, None):
+        state.deleted_kits[sku] = DeletedKit(state.seq, use, state.components(sku))
     state.reorder_points.pop(sku, None)
     state.signals.pop(sku, None)
     del state.items[sku]

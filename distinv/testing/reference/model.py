@@ -4,6 +4,7 @@
 with the model needs them.
 """
 
+from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from inspect import signature
 from typing import Any, NamedTuple
@@ -21,6 +22,7 @@ from distinv.testing.reference.operations import COMMANDS, QUERIES, Draw
 from distinv.testing.reference.quantities import NO_LOCATION, quantities_of, sums
 from distinv.testing.reference.rejections import Rejection
 from distinv.testing.reference.reservations import AMEND_AS_READ, SET_MEMO, end, ready_backorders
+from distinv.testing.reference.reversals import unpackable
 from distinv.testing.reference.rows import Row, matching
 from distinv.testing.reference.shortfalls import pay_off
 from distinv.testing.reference.sourcing import only_source
@@ -40,6 +42,7 @@ OPENING: Sequence[Operation] = (
 
 OPTIONS = ("reason", "reference", "note", "occurred_at", "late", "happened")
 """The keyword arguments that commands share. Only some movements take `happened`."""
+_REVERSALS = ("reverse", "take_back")
 _INTERNAL = {
     "amend_as_read": AMEND_AS_READ,
     "archive": ARCHIVE,
@@ -386,8 +389,9 @@ def _run(state: State, operations: Sequence[Operation], *, knows_kits: bool = Tr
             about["reason"] = _definition(name).reason
         about["occurred_at"] = plain(about["occurred_at"])
         state.effects.operations.append(about)
-        if own.get("lines"):
-            own["lines"] = in_parts(state, own["lines"], knows_kits=knows_kits)
+        if own.get("lines") and name != "take_back":  # That command replaces its kits itself.
+            sold = unpackable(state, own["seq"]) if name == "reverse" else Counter[str]()
+            own["lines"] = in_parts(state, own["lines"], sold, knows_kits=knows_kits)
         value = _definition(name).run(state, **own)
         pay_off(state)
     return value
@@ -395,7 +399,7 @@ def _run(state: State, operations: Sequence[Operation], *, knows_kits: bool = Tr
 
 def _booked_reason(name: str, reason: str | None) -> str | None:
     """Return a reason as the ledger shows it: in lower case if it decides the stock."""
-    if name == "reverse" and reason and reason.lower() in ("returned", "correction"):
+    if name in _REVERSALS and reason and reason.lower() in ("returned", "correction"):
         return reason.lower()
     return reason
 
@@ -422,7 +426,7 @@ def _normalized(name: str, arguments: Row) -> Row:
         return payload
     if name == "receive" and payload["against"] is None:
         payload["location"] = payload["location"] or MAIN
-    if name == "reverse" or payload.get("locations") is not None:
+    if name in _REVERSALS or payload.get("locations") is not None:
         default_location = NO_LOCATION  # Here, `location` is not the default for the lines.
     else:
         default_location = payload.pop("location", None) or NO_LOCATION

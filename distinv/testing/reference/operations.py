@@ -11,6 +11,7 @@ from distinv.testing.reference import (  # noqa: F401 (they fill COMMANDS and QU
     incoming,
     reorders,
     reservations,
+    returns,
     reversals,
     stock,
     stocktakes,

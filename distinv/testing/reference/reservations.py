@@ -34,7 +34,7 @@ from distinv.testing.reference.rejections import (
 from distinv.testing.reference.rows import Row, matching
 from distinv.testing.reference.shortfalls import cover
 from distinv.testing.reference.sourcing import allocate, draw_sourced_order
-from distinv.testing.reference.state import State
+from distinv.testing.reference.state import Parcel, State
 from distinv.wire.versions import Since
 
 _STATES = ("held", "committed", "waiting", "fulfilled", "released", "expired")
@@ -244,6 +244,7 @@ def fulfill(state: State, reservation: int, lines: Lines | None = None) -> Row:
     if lines is None and not row["fulfilled"]:
         del fields["lines"]  # A reservation that ends as a whole keeps its lines.
     fulfilled = lines_of(added(quantities_of(row["fulfilled"]), part))
+    state.effects.parcels.append(Parcel(reservation, state.about, is_first=not row["fulfilled"]))
     row = _put(state, row, {}, fulfilled=fulfilled, **fields)
     if not state.about["reference"]:
         state.about["reference"] = row["reference"]

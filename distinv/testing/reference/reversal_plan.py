@@ -14,6 +14,7 @@ from distinv.testing.reference.quantities import (
     NO_LOCATION,
     LevelKey,
     Lines,
+    Part,
     Parts,
     Quantities,
     placed,
@@ -21,6 +22,7 @@ from distinv.testing.reference.quantities import (
 )
 from distinv.testing.reference.rejections import Rejection, check_within
 from distinv.testing.reference.state import Effects, State
+from distinv.wire.versions import Since
 
 
 @frozen
@@ -64,14 +66,25 @@ def plan_reversal(
     if goes_elsewhere and not of_sale:
         raise Rejection("invalid_request")  # `location` and `restock` are only for returns.
     wanted = _wanted_units(state, seq, asked, left, of_sale)
-    deltas = _deltas(state, seq, wanted, location, restock)
     if of_sale:
         is_in_parts = bool(asked) or left != allowances.sizes(state, seq)
         if is_in_parts or goes_elsewhere:
             state.about["reason"] = state.effects.given_reasons[-1] or "returned"
         _inherit_reference(state, original)
     is_movement = _is_movement(state, of_sale, goes_elsewhere)
+    deltas = _deltas(state, seq, wanted, location, restock, of_sale=of_sale)
     return Reversal(seq, original, of_sale, is_movement, wanted, deltas, left)
+
+
+def plan_return(
+    state: State, seq: int, units: Quantities, location: str | None, restock: bool
+) -> Reversal:
+    """Plan the reversal of shipped units that `take_back` has chosen."""
+    wanted = {Part(key, is_shipped=True): count for key, count in units.items()}
+    is_movement = _is_movement(state, True, location is not None or not restock)
+    deltas = _deltas(state, seq, wanted, location, restock, of_sale=True)
+    left = allowances.left(state, seq)
+    return Reversal(seq, state.history[seq], True, is_movement, wanted, deltas, left)
 
 
 # --- return or correction ---------------------------------------------------------------------
@@ -208,7 +221,7 @@ def _refers_to(line: LevelKey, levels: Collection[LevelKey]) -> bool:
 
 
 def _deltas(
-    state: State, seq: int, wanted: Parts, location: str | None, restock: bool
+    state: State, seq: int, wanted: Parts, location: str | None, restock: bool, *, of_sale: bool
 ) -> Quantities:
     """Return the change to book at each level, which opposes the change of the original."""
     original_deltas = allowances.part_deltas(state, seq)
@@ -227,15 +240,20 @@ def _deltas(
         key = sku, location or source
         deltas[key] = deltas.get(key, 0) + delta
     state.check_known(deltas)
+    is_return = location is not None or not restock or state.about["reason"] != "correction"
+    may_unpack = of_sale and is_return and state.protocol >= Since.UNPACKED_RETURNS
     for sku, _ in deltas:
-        state.check_no_kit(sku)
+        if not may_unpack:
+            state.check_no_kit(sku)
         _check_same_unit(state, seq, sku)
     return deltas
 
 
 def _is_unchanged_level(state: State, key: LevelKey, seq: int) -> bool:
-    """Return whether a level's location and item still exist, with the same unit as at `seq`."""
+    """Return whether a level's location and item still exist as they were at `seq`."""
     sku, location = key
+    if state.components(sku) and state.protocol >= Since.UNPACKED_RETURNS:
+        return False
     return location in state.locations and state.has_kept_unit(sku, seq)
 
 

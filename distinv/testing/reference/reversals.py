@@ -5,6 +5,8 @@
 `undoing` restores an allowance if a reversal is itself reversed.
 """
 
+from collections import Counter
+
 from distinv.testing.reference import allowances
 from distinv.testing.reference.corrections import book_correction, events_of, reverses_counts
 from distinv.testing.reference.counting import book, uncounted
@@ -16,7 +18,7 @@ from distinv.testing.reference.declarations import (
 )
 from distinv.testing.reference.incoming import add_to
 from distinv.testing.reference.overwrites import check_not_overwritten
-from distinv.testing.reference.quantities import Lines, Part, negated, nonzero
+from distinv.testing.reference.quantities import Lines, Part, Quantities, by_sku, negated, nonzero
 from distinv.testing.reference.rejections import Rejection, find
 from distinv.testing.reference.reversal_plan import Reversal, plan_reversal
 from distinv.testing.reference.rows import Row
@@ -79,16 +81,45 @@ def reverse(
             _check_not_counted(state, reversal, moves_goods)
     if not reversal.of_sale:
         _take_back_from_records(state, reversal, has_lines=bool(lines))
-    if moves_goods:
+    book_reversal(state, reversal, goes_elsewhere=location is not None or not restock)
+
+
+def book_reversal(state: State, reversal: Reversal, *, goes_elsewhere: bool) -> None:
+    seq = reversal.seq
+    if reversal.is_movement and not reverses_counts(reversal):
         cover_or_check(state, uncounted(state, negated(reversal.deltas)))
         book(state, reversal.deltas)
+        _unpack_kits(state, reversal)
     else:
         book_correction(state, reversal)
-    has_other_reason = state.about["reason"] not in ("returned", "correction")
-    is_unusual = has_other_reason or location is not None or not restock
+    is_unusual = goes_elsewhere or state.about["reason"] not in ("returned", "correction")
     _note_origin(state, Origin(seq, is_of_any_location=reversal.of_sale and is_unusual))
     _use_allowance(state, reversal)
     give_back(state, seq, reversal.left_before, reversal.left_after)
+
+
+def unpackable(state: State, seq: int) -> Counter[str]:
+    """Return the units that a command shipped, and that can come back even if they are kits now."""
+    if seq not in state.history or state.protocol < Since.UNPACKED_RETURNS:
+        return Counter()
+    return by_sku(allowances.shipped(state.history[seq]))
+
+
+def _unpack_kits(state: State, reversal: Reversal) -> None:
+    """Turn the returned units of items that have become kits into their parts."""
+    deltas: Quantities = {}
+    for sku, location in reversal.deltas:
+        units = state.on_hand((sku, location))
+        if units and state.components(sku):
+            deltas[sku, location] = -units
+            for part, each in sorted(state.components(sku).items()):
+                deltas[part, location] = deltas.get((part, location), 0) + each * units
+    if deltas:
+        own_about = state.about
+        state.effects.operations[-1] = own_about | {"kind": "adjust", "reason": "unpacked"}
+        book(state, deltas)
+        state.effects.implied.append(state.about)
+        state.effects.operations[-1] = own_about
 
 
 def _check_not_counted(state: State, reversal: Reversal, moves_goods: bool) -> None:

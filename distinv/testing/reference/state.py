@@ -57,7 +57,22 @@ class KitUse(NamedTuple):
 
     parts: list[str]
     since_seq: int
-    deleted_at: int | None = None
+
+
+class DeletedKit(NamedTuple):
+    """An item that was deleted after one of its parts had moved."""
+
+    seq: int
+    use: KitUse
+    components: dict[str, int]
+
+
+class Parcel(NamedTuple):
+    """One `fulfill` of a reservation."""
+
+    reservation: int
+    about: Row
+    is_first: bool
 
 
 class Recording(NamedTuple):
@@ -86,6 +101,8 @@ class ReversedTotal(NamedTuple):
     by_seq: int
     units: Parts | None
     """None for the first reversal that left nothing."""
+    reference: str | None
+    """The reference of the reversal."""
 
 
 class NominalUnits(NamedTuple):
@@ -153,6 +170,7 @@ class Effects:
     """The origin of each entry that a reversal made, by its index."""
     record_changes: dict[RecordFigure, Counter[str]] = Factory(dict)
     """The signed units of each SKU that the movements have added to the figures of records."""
+    parcels: list[Parcel] = Factory(list)
     has_direct_transfer: bool = False
     """Whether goods moved between two locations without being in transit."""
     subjects: list[tuple[str, Row]] = Factory(list)
@@ -203,6 +221,7 @@ class State:
     """The `at_most` of each backorder that has one."""
     former_units: dict[str, tuple[FormerUnit, ...]] = Factory(dict)
     kit_uses: dict[str, KitUse] = Factory(dict)
+    deleted_kits: dict[str, DeletedKit] = Factory(dict)
     last_moved: dict[str, int] = Factory(dict)
     """The seq of each item's last ledger entry."""
     reorder_points: dict[str, int] = Factory(dict)

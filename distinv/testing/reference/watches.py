@@ -26,7 +26,7 @@ def change_of(state: State) -> Row:
     return {
         "seq": state.seq,
         "at": state.time_us,
-        "kind": _common_value(list(operations.values()), "kind", otherwise="execute"),
+        "kind": _common_value([*operations.values(), *effects.implied], "kind", "execute"),
         "subjects": [row for _, row in effects.subjects],
         "reason": _common_value(described, "reason", otherwise=""),
         "reference": _common_value(described, "reference", otherwise=None),

@@ -157,6 +157,9 @@ class HttpTill:
         path = f"/reservations/{reservation}/fulfill"
         return await self._request("POST", path, {}, uuid4().hex)
 
+    async def take_back(self, order: str) -> Any:
+        return await self._request("POST", "/take-back", {"order": order}, uuid4().hex)
+
     async def available(self, sku: str, **options: Any) -> int:
         return (await self._query(f"/available/{sku}", **options)).available
 

@@ -27,8 +27,9 @@ from distinv.inventory.protocol.ownership import LAYOUT_SKU, title_of
 from distinv.inventory.state import kit_index, reading
 from distinv.testing.reference.model import ReferenceModel
 from distinv.wire.batch import OlderClientCommand, OlderCredentialCommand
+from distinv.wire.versions import Since
 
-FIXED = "cannot get other parts.*new SKU"
+FIXED = "cannot get other contents.*new SKU"
 
 
 @pytest.fixture
@@ -88,7 +89,7 @@ def test_counted_kits_add_up_with_loose_parts(shop: CheckedStore) -> None:
 
 def test_retry_survives_a_change_of_a_kit(shop: CheckedStore) -> None:
     shop.receive({"CASE": 1}, idempotency_key="delivery")
-    shop.put_item("CASE", components={"CAN": 12})
+    shop.put_item("CASE", components={"CAN": 12}, reason="correction")
     assert shop.receive({"CASE": 1}, idempotency_key="delivery").replayed
     assert shop.available("CAN") == 24
 
@@ -224,7 +225,7 @@ def test_kit_becomes_an_ordinary_item_again(shop: CheckedStore) -> None:
 DETOURS: dict[str, list[calls.Call[Any]]] = {
     "none": [],
     "renaming": [calls.put_item("CASE", name="Case")],
-    "another quantity": [calls.put_item("CASE", components={"CAN": 12})],
+    "another quantity": [calls.put_item("CASE", components={"CAN": 12}, reason="correction")],
     "emptying": [calls.put_item("CASE", components={})],
     "deleting": [calls.delete_item("CASE")],
     "emptying and deleting": [calls.put_item("CASE", components={}), calls.delete_item("CASE")],
@@ -239,8 +240,45 @@ SWAP = calls.put_item("CASE", components={"CUP": 24})
 
 
 @pytest.mark.parametrize("detour", DETOURS)
-def test_kit_keeps_its_parts_once_one_has_moved(detour: str, tmp_path: Path) -> None:
-    with TillLog(tmp_path / "store") as log:
+def test_kit_changes_only_by_a_correction_once_a_part_has_moved(detour: str) -> None:
+    resizing = calls.put_item("CASE", components={"CAN": 6})
+    with TillLog() as log:
+        log.stock(CAN=30, CUP=1)
+        log.run(calls.put_item("CASE", components={"CAN": 24}))
+        log.run(calls.ship({"CAN": 1, "CUP": 1}))
+        assert log.rejection(calls.execute([*DETOURS[detour], SWAP])).reason == "kit_is_fixed"
+        for call in DETOURS[detour]:
+            log.run(call)
+        assert log.rejection(SWAP).reason == "kit_is_fixed"
+        assert log.rejection(resizing).reason == "kit_is_fixed"
+        log.run(calls.put_item("CASE", components={"CUP": 24}, reason="Correction"))
+        assert log.run(SWAP).components == {"CUP": 24}
+        assert log.rejection(resizing).reason == "kit_is_fixed"
+        assert log.machine.problems() == []
+
+
+def test_refilling_an_emptied_kit_needs_the_reason(shop: CheckedStore) -> None:
+    shop.receive({"CASE": 1})
+    shop.put_item("CASE", components={})
+    with pytest.raises(Rejected, match=FIXED):
+        shop.put_item("CASE", components={"CAN": 24})
+    assert shop.put_item("CASE", components={"CAN": 24}, reason="correction").components
+
+
+def test_kit_of_protocol_10_is_fixed_after_the_upgrade() -> None:
+    with TillLog(protocol=Since.KITS) as log:
+        log.stock(CAN=0)
+        log.run(calls.put_item("CASE", components={"CAN": 24}))
+        log.run(calls.receive({"CASE": 1}))
+        log.run(calls.put_item("CASE", components={"CAN": 12}))
+        log.configure()
+        resizing = calls.put_item("CASE", components={"CAN": 24})
+        assert log.rejection(resizing).reason == "kit_is_fixed"
+
+
+@pytest.mark.parametrize("detour", DETOURS)
+def test_protocol_10_fixes_only_the_parts_of_a_kit(detour: str, tmp_path: Path) -> None:
+    with TillLog(tmp_path / "store", protocol=Since.KITS) as log:
         log.stock(CAN=30, CUP=0)
         log.run(calls.put_item("CASE", components={"CAN": 24}))
         log.run(calls.ship({"CAN": 1}))
@@ -299,7 +337,7 @@ def test_archive_frees_only_the_sku_of_a_deleted_kit() -> None:
         log.archive()
         for sku in "CASE", "EMPTIED":
             swap = calls.put_item(sku, components={"CUP": 1})
-            assert log.rejection(swap).reason == "parts_are_fixed"
+            assert log.rejection(swap).reason == "kit_is_fixed"
         log.run(calls.put_item("DELETED", components={"CUP": 1}))
         assert log.machine.problems() == []
 

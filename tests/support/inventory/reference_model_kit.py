@@ -8,6 +8,7 @@ from attrs import evolve
 from distinv.config import Limits
 from distinv.testing.reference.model import OPENING, Operation, ReferenceModel
 from distinv.testing.reference.operations import COMMANDS, Draw
+from distinv.testing.reference.returns import draw_shipments
 from distinv.testing.reference.reversals import draw_exchange
 
 LIMITS = Limits(keys_max=3, reservations_max=5, counts_max=2, levels_cached=4, page_scan_rows=5)
@@ -16,6 +17,8 @@ TOPICS = [
     ["apply_count", "record_count", "set_on_hand", "reverse", "transfer"],
     ["amend", "fulfill", "release", "backorder", "commit", "reverse"],
     ["set_on_hand", "purchase", "reverse", "reverse"],
+    ["take_back", "take_back", "take_back", "reverse", "fulfill", "set_on_hand"],
+    ["take_back", "take_back", "reverse", "put_item", "put_item"],
     ["purchase", "reserve", "reserve", "backorder", "set_thresholds", "apply_count", "reverse"],
     ["put_item", "put_item", "put_item", "delete_item", "reverse", "record_count"],
     ["expect", "dispatch", "receive", "close_incoming", "reverse", "reverse", "set_on_hand"],
@@ -56,6 +59,8 @@ class Workload:
         names = [self.draw.one(*self._names) for _ in range(self.draw.one(*counts))]
         if names[1:] == ["reverse"] and self.draw.one(True, False):
             return draw_exchange(self.draw, self.model.state)
+        if names[0] == "take_back" and self.draw.one(True, False, False):
+            return draw_shipments(self.draw)
         return [(name, self.draw.arguments(name, self.model.state)) for name in names]
 
     def key(self) -> str | None:

@@ -9,6 +9,7 @@ from distinv.testing.reference.catalog import draw_components
 from distinv.testing.reference.model import Operation
 from distinv.testing.reference.operations import COMMANDS, Draw
 from distinv.testing.reference.reservations import AMEND_AS_READ, SET_MEMO
+from distinv.testing.reference.returns import draw_shipments
 from distinv.testing.reference.reversals import draw_exchange
 from distinv.testing.reference.rows import matching
 from distinv.testing.simulator.checks.history import History
@@ -141,10 +142,18 @@ class Workload:
         state = self._history.model.state
         draw = self._kits
         if not state.components(KIT) or self._random.random() < 0.2:
-            return _one("put_item", sku=KIT, components=draw_components(draw, KIT))
+            reason = draw.one(None, "correction")
+            return _one("put_item", sku=KIT, components=draw_components(draw, KIT), reason=reason)
         names = ["receive", "ship", "purchase", "reserve", "backorder", "adjust", "transfer"]
         names += ["amend", "fulfill", "reverse", "record_count", "delete_item"]
         return self._drawn(draw, *names)
+
+    def _return(self) -> list[Operation]:
+        """Ship for one or two orders, or take their goods back."""
+        draw = self._random.choice([self._orders, self._orders, self._kits])
+        if self._random.random() < 0.4:
+            return draw_shipments(draw)
+        return self._drawn(draw, *["take_back"] * 4, "reverse")
 
     def _supply(self) -> list[Operation]:
         """Return a step in the life of a purchase order or shipment, or a pre-order."""
@@ -275,6 +284,7 @@ _LATER_WORK: tuple[Callable[[Workload], list[Operation]], ...] = (
     *(Workload._any_several,) * 4,
     *(Workload._take_from_cart,) * 4,
     *(Workload._kit,) * 10,
+    *(Workload._return,) * 10,
     *(Workload._supply,) * 18,
     *(Workload._amend_as_read,) * 2,
 )

@@ -1,0 +1,133 @@
+"""The command `take_back` in the reference model: reversals of the shipments of one order."""
+
+from collections import Counter
+
+from distinv.model import MAIN
+from distinv.testing.reference import allowances
+from distinv.testing.reference.declarations import Draw, Operation, command, is_sale_kind
+from distinv.testing.reference.kits import in_parts
+from distinv.testing.reference.quantities import (
+    NO_LOCATION,
+    LevelKey,
+    Lines,
+    Part,
+    by_sku,
+    placed,
+    sums,
+)
+from distinv.testing.reference.rejections import Rejection, check_within
+from distinv.testing.reference.reversal_plan import plan_return
+from distinv.testing.reference.reversals import book_reversal
+from distinv.testing.reference.rows import Row
+from distinv.testing.reference.state import Effects, State
+
+_NO_SALE_REASONS = ("damaged", "expired", "shrinkage", "own use", "transfer")
+
+
+def draw_shipments(draw: Draw) -> list[Operation]:
+    """Draw one or two sales for a few orders, which thus share commands and get several parcels."""
+    sales: list[Operation] = []
+    for _ in range(draw.one(1, 1, 2)):
+        order = draw.one("order", "order-2")
+        sales.append(("purchase", draw.order() | {"reference": order, "happened": True}))
+    return sales
+
+
+def _draw_return(draw: Draw, state: State) -> Row:
+    """Draw the arguments of `take_back`, usually for an order that has goods left."""
+    recent = list(state.history.values())[-30:]
+    orders = sorted({order for effects in recent for order in _references_of_sales(effects)})
+    returnable = [order for order in orders if _total(_parcels(state, order))]
+    order = draw.random.choice(draw.one(returnable, returnable, returnable, orders) or ["order"])
+    arguments: Row = {"order": order}
+    arguments |= draw.one({}, {"lines": draw.part(_total(_parcels(state, order)))})
+    arguments |= draw.one({}, {}, {"location": draw.location()}, {"restock": False})
+    return arguments | draw.one({}, {}, {}, {"reason": "Correction"})
+
+
+@command(_draw_return, reason="returned", after="ship", may_have_happened=True)
+def take_back(
+    state: State,
+    order: str,
+    lines: Lines | None = None,
+    location: str | None = None,
+    restock: bool = True,
+) -> None:
+    """Reverse the shipments of an order, newest first, until they cover the lines."""
+    parcels = _parcels(state, order)
+    if not parcels:
+        raise Rejection("not_found")
+    left = _total(parcels)
+    if lines:
+        parts = in_parts(state, lines, by_sku(left), knows_kits=True)
+        wanted = Counter(placed(sums(parts, NO_LOCATION), left, MAIN))
+        check_within(wanted, left)
+    elif _has_archived_parcel(state, order):
+        raise Rejection("rejected")
+    elif not (wanted := left):
+        raise Rejection("quantity_exceeded", shortages=[])
+    state.about["kind"] = "reverse"
+    state.about["reference"] = state.about["reference"] or order
+    for seq, units in parcels.items():
+        if share := units & wanted:
+            wanted -= share
+            reversal = plan_return(state, seq, share, location, restock)
+            book_reversal(state, reversal, goes_elsewhere=location is not None or not restock)
+
+
+def _is_for(order: str, about: Row) -> bool:
+    """Return whether an operation or its ledger entry sent goods to the customer of an order."""
+    is_sale = is_sale_kind(about["kind"]) and about["reason"].lower() not in _NO_SALE_REASONS
+    return is_sale and about["reference"] == order
+
+
+def _references_of_sales(effects: Effects) -> set[str]:
+    sales = [about for about in effects.operations if is_sale_kind(about["kind"])]
+    return {about["reference"] for about in sales if about["reference"]}
+
+
+def _parcels(state: State, order: str) -> dict[int, Counter[LevelKey]]:
+    """Return the units that are left of each shipment of an order, by seq and newest first."""
+    parcels = {}
+    for seq, effects in reversed(state.history.items()):
+        shipped: Counter[LevelKey] = Counter()
+        for entry in effects.entries:
+            if _is_for(order, entry):
+                shipped[entry["sku"], entry["location"]] -= entry["delta"]
+        if not shipped:
+            continue
+        parcels[seq] = Counter[LevelKey]()
+        for part, left in allowances.left(state, seq).items():
+            if part.is_shipped:
+                unclaimed = shipped[part.level] - _charged(state, seq, order, part)
+                parcels[seq] += Counter({part.level: min(left, unclaimed)})
+    return parcels
+
+
+def _charged(state: State, seq: int, order: str, part: Part) -> int:
+    """Return the reversed units of a shipment, less those that name another of its orders."""
+    others = _references_of_sales(state.history[seq]) - {order}
+    size = allowances.sizes(state, seq)[part]
+    returns_of_others = set()
+    taken = of_others = 0
+    for total in state.reversed_totals.get(seq, ()):
+        change = (size if total.units is None else total.units[part]) - taken
+        taken += change
+        if total.reference in others:
+            returns_of_others.add(total.by_seq)
+            of_others += max(0, change)
+        if returns_of_others & set(state.history.get(total.by_seq, state.effects).undone):
+            of_others = max(0, of_others + min(0, change))
+    return max(0, taken - of_others)
+
+
+def _total(parcels: dict[int, Counter[LevelKey]]) -> Counter[LevelKey]:
+    return sum(parcels.values(), Counter())
+
+
+def _has_archived_parcel(state: State, order: str) -> bool:
+    """Return whether a reservation of the order has shipped, but its first parcel is unknown."""
+    parcels = [parcel for effects in state.history.values() for parcel in effects.parcels]
+    own = [parcel for parcel in parcels if _is_for(order, parcel.about)]
+    begun = {parcel.reservation for parcel in own if parcel.is_first}
+    return bool(state.archived_to) and any(parcel.reservation not in begun for parcel in own)
