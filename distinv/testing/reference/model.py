@@ -236,7 +236,10 @@ class ReferenceModel:
                 if wanted(operation) and self._accepts(operation):
                     self.execute([operation])
                     return [*steps, operation]
-            steps += self.example(needed, draw)
+            if name == "take_back":  # Only a sale with a reference helps.
+                steps += self.example("purchase", draw, _is_for_order)
+            else:
+                steps += self.example(needed, draw)
         raise AssertionError(f"cannot generate a {name} command that the reference model accepts")
 
     def _accepts(self, operation: Operation) -> bool:
@@ -320,6 +323,11 @@ class ReferenceModel:
             if backorder not in ready_before or backorder in state.effects.requeued:
                 row = state.reservations[backorder]
                 self.changes.append(watches.signal(state, "backorder_ready", row, row["reference"]))
+
+
+def _is_for_order(sale: Operation) -> bool:
+    _, arguments = sale
+    return bool(arguments.get("reference")) and not arguments["reason"]
 
 
 def _receipt(state: State, key: str | None) -> Row:

@@ -272,6 +272,15 @@ def test_reference_of_more_than_500_commands_is_refused() -> None:
         assert type(log.rejection(calls.take_back("walk-in"))) is TooManyLines
 
 
+def test_parcels_are_limited_like_the_operations_of_a_command() -> None:
+    with TillLog(lines_per_command=3) as log:
+        log.stock(A=20)
+        for _ in range(20):
+            log.run(calls.ship({"A": 1}, reference="1001"))
+        assert log.rejection(calls.take_back("1001")).reason == "too_much_work"
+        assert log.run(calls.take_back("1001", {"A": 3})).levels[0].on_hand == 3
+
+
 def test_each_search_for_shipments_is_charged(monkeypatch: pytest.MonkeyPatch) -> None:
     """Otherwise, one command could read each of an order's 500 commands 1,000 times."""
     monkeypatch.setattr(timeline, "BUDGET", 2_000)

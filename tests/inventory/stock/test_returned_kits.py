@@ -78,6 +78,17 @@ def test_kit_line_for_a_command_that_does_not_exist_is_rejected(store: CheckedSt
         store.reverse(99, {"BOX": 1})
 
 
+def test_parts_to_unpack_count_as_work() -> None:
+    parts = {f"PART-{number}": 1 for number in range(20)}
+    with TillLog() as log:
+        log.stock(BOX=1, **dict.fromkeys(parts, 0))
+        sale = log.run(calls.ship({"BOX": 1}))
+        log.run(calls.put_item("BOX", components=parts))
+        log.configure(lines_per_command=3)
+        assert log.rejection(calls.reverse(sale, reason="returned")).reason == "too_much_work"
+        assert log.machine.problems() == []
+
+
 def test_protocol_10_unpacks_nothing() -> None:
     with TillLog(protocol=Since.KITS) as log:
         log.stock(CAN=0, BOX=2)
