@@ -447,7 +447,8 @@ def may_be_rejected(steps):
     if steps[-1][0] == "amend":  # The reservation's own lines determine its partition.
         created = [each for each in steps if each[0] == "reserve"]
         targets = [*targets, *operation_of([created[operation.reservation - 1]]).touches()]
-    if any(isinstance(each, d.OfStocktake | d.NewStocktake | d.OfCommand) for each in targets):
+    of_one_partition = d.OfStocktake | d.NewStocktake | d.OfCommand | d.OfOrder
+    if any(isinstance(each, of_one_partition) for each in targets):
         return True
     numbers = {partition_number(each.sku, 2) for each in targets if hasattr(each, "sku")}
     needs_one_partition = operation.across is d.Across.REJECTED or operation.about.has_happened

@@ -72,11 +72,14 @@ def in_parts(state: State, lines: Lines, sold: Counter[str], *, knows_kits: bool
             continue
         if not knows_kits:
             raise Rejection("invalid_request")
-        own = min(line.quantity, sold[line.sku])
-        sold = sold - Counter({line.sku: own})
-        if own:
+        kits = line.quantity
+        if sold[line.sku]:
+            own = min(kits, sold[line.sku])
+            sold = sold - Counter({line.sku: own})
             replaced.append(Line(line.sku, own, line.location))
-        if kits := line.quantity - own:
-            for part in sorted(components):
-                replaced.append(Line(part, kits * components[part], line.location))
+            kits -= own
+            if not kits:
+                continue
+        for part in sorted(components):
+            replaced.append(Line(part, kits * components[part], line.location))
     return replaced

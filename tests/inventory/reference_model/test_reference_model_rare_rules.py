@@ -76,3 +76,15 @@ def test_earlier_shelf_dates_its_line_unless_it_is_superseded():
         both.run("record_count", count=1, lines={"A": 3}, add=True, occurred_at=time)
 
     assert both.run("apply_count", count=1, sides={"A": "counted"})["levels"][0]["on_hand"] == 7
+
+
+def test_kit_line_without_a_positive_quantity_means_the_parts():
+    both = StoreAndModel()
+    both.run("put_item", sku="A")
+    both.run("put_item", sku="PAIR", components={"A": 2})
+    both.run("receive", lines={"PAIR": 2})
+    assert both.run("adjust", lines={"PAIR": -1})["levels"][0]["on_hand"] == 2
+
+    both.run("open_count")
+    both.run("record_count", count=1, lines={"PAIR": 0})
+    assert both.run("apply_count", count=1)["levels"][0]["on_hand"] == 0
