@@ -15,7 +15,7 @@ from distinv.web.app import OPERATIONS
 from reference.markdown import table
 
 DOCS = Path(__file__).parents[2] / "docs"
-_SEEDS = 12
+_SEEDS = 40
 """Number of examples per command. tests/operations checks that they include every operation."""
 _EVERYDAY = ("purchase", "ship", "reserve", "commit", "fulfill", "release", "receive", "reverse")
 """The commands that lead the table of rights."""
