@@ -8,7 +8,12 @@ from random import Random
 from typing import get_args
 
 from distinv.api import calls
-from distinv.inventory.protocol.commands import OPERATION_SINCE, AmendIfUnchanged, Operation
+from distinv.inventory.protocol.commands import (
+    OPERATION_SINCE,
+    AmendIfUnchanged,
+    CloseOrder,
+    Operation,
+)
 from distinv.testing.reference.model import OPENING, ReferenceModel, build
 from distinv.testing.reference.operations import COMMANDS, Draw
 from distinv.web.app import OPERATIONS
@@ -38,6 +43,8 @@ def _operations_of(command: str) -> list[type]:
         found.update(map(type, build(steps[-1:]).operations))
     if command == "amend":
         found.add(AmendIfUnchanged)  # This needs a `Reservation`, and the examples use ids.
+    if command == "close_incoming":
+        found.add(CloseOrder)  # The examples begin with a dispatch, and so close shipments.
     return sorted(found, key=_tag)
 
 
