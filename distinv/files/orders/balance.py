@@ -4,7 +4,7 @@ Units are `Counter`s: `a - b` stops at 0, `a & b` is the minimum, and `a <= b` c
 """
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
 from typing import Literal, TypeAlias
 
 from attrs import Factory, define
@@ -46,6 +46,8 @@ class OrderBalance:
     """The part of `back` that an import has cancelled. These goods never left."""
     elsewhere: Counter[str] = Factory(Counter)
     """Units of each SKU that came back under other references."""
+    unlisted: Counter[str] = Factory(Counter)
+    """The part of `elsewhere` whose references are not in the file."""
     reversible: dict[int, Counter[LevelKey]] = Factory(dict)
     """Units that can still be reversed, by the seq of a sale or of the undo of a return."""
     is_composed: bool = False
@@ -55,8 +57,11 @@ class OrderBalance:
     sold_by_time: dict[LevelKey, Counter[int]] = Factory(dict)
     """The sold units of each level by their time, less the receipts that have cancelled them."""
 
-    def add(self, reference: str, parts: Iterable[SalePart]) -> None:
-        """Sort the parts that are in effect into sales, amendments and returns, oldest first."""
+    def add(self, reference: str, parts: Iterable[SalePart], listed: Container[str]) -> None:
+        """Sort the parts that are in effect into sales, amendments and returns, oldest first.
+
+        `listed` has the references in the file.
+        """
         # Seqs of different partitions cannot be compared, so the time comes first.
         for part in sorted(parts, key=lambda part: (part.movement.time_us, part.movement.seq)):
             movement = part.movement
@@ -74,6 +79,8 @@ class OrderBalance:
                     self._sell(movement, part.units)
             elif movement.reference != reference:
                 self.elsewhere += by_sku(part.left)
+                if movement.reference not in listed:
+                    self.unlisted += by_sku(part.left)
             elif movement.is_amendment:
                 self.amended += part.left
             elif part.left:

@@ -537,3 +537,11 @@ def test_lines_of_one_item_are_merged_unless_they_contradict(shop: OrderImportSt
     assert [(at.line, "another value for name" in at.message) for at in report.errors] == [
         (6, True)
     ]
+
+
+def test_order_is_reduced_beside_a_return_that_the_file_lists(shop: OrderImportStore) -> None:
+    shop.load(PLAIN, "1,A,5")
+    shop.load(PLAIN, "1,A,5\n1-R,A,-2")
+    assert shop.load(PLAIN, "1,A,4\n1-R,A,-2").questions[0].kind == "changed_order"
+    counts(shop.load(PLAIN, "1,A,4\n1-R,A,-2", changed_orders="update"))
+    assert shop.sold()[0] == 2
