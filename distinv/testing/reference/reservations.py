@@ -244,7 +244,8 @@ def fulfill(state: State, reservation: int, lines: Lines | None = None) -> Row:
     if lines is None and not row["fulfilled"]:
         del fields["lines"]  # A reservation that ends as a whole keeps its lines.
     fulfilled = lines_of(added(quantities_of(row["fulfilled"]), part))
-    state.effects.parcels.append(Parcel(reservation, state.about, is_first=not row["fulfilled"]))
+    parcel = Parcel(reservation, row["created_at"], state.about, is_first=not row["fulfilled"])
+    state.effects.parcels.append(parcel)
     row = _put(state, row, {}, fulfilled=fulfilled, **fields)
     if not state.about["reference"]:
         state.about["reference"] = row["reference"]

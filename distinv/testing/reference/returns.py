@@ -130,4 +130,5 @@ def _has_archived_parcel(state: State, order: str) -> bool:
     parcels = [parcel for effects in state.history.values() for parcel in effects.parcels]
     own = [parcel for parcel in parcels if _is_for(order, parcel.about)]
     begun = {parcel.reservation for parcel in own if parcel.is_first}
-    return bool(state.archived_to) and any(parcel.reservation not in begun for parcel in own)
+    old = [parcel for parcel in own if parcel.reserved_us <= state.archived_to_us]
+    return bool(state.archived_to) and any(parcel.reservation not in begun for parcel in old)

@@ -57,6 +57,9 @@ def plan_reversal(
     goes_elsewhere = location is not None or not restock
     of_sale = _is_of_sale(state, original, asked, goes_elsewhere)
     if not of_sale:
+        unpacked = {entry["sku"] for entry in original.entries if entry["reason"] == "unpacked"}
+        if any(sku in unpacked for sku, _ in asked):
+            raise Rejection("rejected")  # The sale would stay returned.
         asked = _at_both_ends(original, asked)
     left = allowances.left(state, seq)
     if not left:

@@ -71,6 +71,7 @@ class Parcel(NamedTuple):
     """One `fulfill` of a reservation."""
 
     reservation: int
+    reserved_us: int
     about: Row
     is_first: bool
 

@@ -263,6 +263,17 @@ def test_order_after_an_archive_returns_as_a_whole() -> None:
         assert log.run(calls.take_back("1001")).levels[0].on_hand == 20
 
 
+def test_write_off_from_an_order_after_an_archive_is_no_archived_parcel() -> None:
+    with TillLog(keys_kept_us=0) as log:
+        log.stock(A=20)
+        log.archive()
+        log.wait(1)
+        order = log.run(calls.reserve({"A": 5}, reference="1001", commit=True))
+        log.run(calls.fulfill(order, {"A": 2}, reason="damaged"))
+        log.run(calls.fulfill(order))
+        assert log.run(calls.take_back("1001")).levels[0].on_hand == 18
+
+
 def test_reference_of_more_than_500_commands_is_refused() -> None:
     with TillLog() as log:
         log.stock(A=1_000)

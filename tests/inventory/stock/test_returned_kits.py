@@ -66,6 +66,17 @@ def test_unpacked_return_can_be_undone(store: CheckedStore, restock: bool, cans:
     assert store.available("CAN") == 12
 
 
+@pytest.mark.usefixtures("sale")
+def test_unpacked_return_is_not_undone_by_its_lines(store: CheckedStore) -> None:
+    store.execute([calls.put_item("MUG"), calls.receive({"MUG": 1})])
+    store.ship({"MUG": 1}, reference="1001")
+    mistake = store.take_back("1001")
+    with pytest.raises(Rejected, match="Reverse it without lines"):
+        store.reverse(mistake, {"BOX": 2})
+    store.reverse(mistake, {"MUG": 1})
+    assert (store.available("CAN"), store.available("MUG")) == (12, 0)
+
+
 def test_correction_unpacks_nothing(store: CheckedStore, sale: int) -> None:
     for call in calls.reverse(sale), calls.take_back("1001", reason="correction"):
         with pytest.raises(Rejected, match="is a kit"):
