@@ -34,7 +34,8 @@ class Tab:
         return await self.open(path, "POST", body=urlencode(fields).encode())
 
     async def upload(self, content, kind="set", name="stock.csv", path="/ui/files"):
-        body = multipart(content.encode(), name, kind)
+        data = content if isinstance(content, bytes) else content.encode()
+        body = multipart(data, name, kind)
         return await self.open(path, "POST", body=body, content_type=MULTIPART)
 
     def links(self, text=""):
