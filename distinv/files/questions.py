@@ -11,7 +11,6 @@ from attrs import evolve
 
 from distinv._util.messages import Message, join_messages
 from distinv.errors import AnswerNeeded, InvalidQuantity
-from distinv.files.reporting import advice_to_report
 from distinv.import_report import ImportReport
 from distinv.model import Answer, Question
 
@@ -38,6 +37,14 @@ def answer(label: str, **options: Any) -> Answer:
     return Answer(label, options)
 
 
+CREATE_AS_WRITTEN = answer(Message("create all new items and locations as written"), create=True)
+
+
+def creating(cause: str) -> Question:
+    """Return a question that offers to create a doubtful item or location anyway."""
+    return Question("create", "", cause, (CREATE_AS_WRITTEN,))
+
+
 def for_column(offered: Answer, label: str) -> Answer:
     """Add its column to the label of an answer, for a question about several columns."""
     text = Message("{effect} (column {label!r:.60})", effect=offered.label, label=label)
@@ -52,6 +59,15 @@ def shown_answers(question: Question) -> tuple[Answer, ...]:
 def asking(*questions: Question) -> AnswerNeeded:
     """Return an error that has the questions both as text for a log, and as data for a dialogue."""
     return AnswerNeeded(explain(questions), questions=questions)
+
+
+def advice_to_report(option: str = "happened=True") -> Message:
+    """Return the note of an import that lacks stock, with an interface's name for the option."""
+    return Message(
+        "if the rejected goods have already moved, import them with {option}, which books the "
+        "missing units as a shortfall",
+        option=option,
+    )
 
 
 def respelled(question: Question, spell: Spelling) -> Question:

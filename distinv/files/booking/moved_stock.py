@@ -13,7 +13,7 @@ from distinv._util.messages import Message
 from distinv.api import calls, paging, query_builders
 from distinv.api.backend import Backend
 from distinv.errors import InvalidRequest, PermissionDenied, UnknownItem
-from distinv.files.export.exporting import COLUMNS
+from distinv.files.parsing.export_columns import COLUMNS
 from distinv.files.reading.table import Table
 from distinv.import_report import ImportReport
 from distinv.inventory.protocol.ownership import LAYOUT_SKU

@@ -8,9 +8,9 @@ from itertools import islice
 from distinv._util.messages import Message
 from distinv.errors import UnknownItem
 from distinv.files.checking.item_details import ItemDetails
-from distinv.files.checking.names import Names, Problems, creating
+from distinv.files.checking.names import Names, Problems
 from distinv.files.checking.units import UnitConverter
-from distinv.files.questions import answer, asking
+from distinv.files.questions import answer, asking, creating
 from distinv.files.reading.cell_formats import is_total
 from distinv.files.reading.import_rows import ImportRow
 from distinv.files.reading.table import Table

@@ -8,16 +8,16 @@ from msgspec.structs import replace
 
 from distinv._util.messages import Message
 from distinv.api.backend import Backend
-from distinv.files.checking.preview import Preview, key_of
+from distinv.files.checking.preview import Preview
 from distinv.files.checking.shortfalls import (
     ask_about_shortfalls,
     booked_shortfalls,
     exported_shortfalls,
 )
 from distinv.files.checking.units import UnitConverter
-from distinv.files.export.exporting import SELLABLE_COLUMN
+from distinv.files.parsing.export_columns import SELLABLE_COLUMN
 from distinv.files.reading.cell_formats import clean
-from distinv.files.reading.import_rows import FileKind, ImportRow
+from distinv.files.reading.import_rows import FileKind, ImportRow, key_of
 from distinv.files.reading.table import Table
 from distinv.files.reporting import can_report
 from distinv.files.web_shops.woocommerce_lists import (

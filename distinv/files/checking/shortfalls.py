@@ -11,12 +11,12 @@ from msgspec.structs import replace
 
 from distinv._util.messages import Message
 from distinv.api.backend import Backend
-from distinv.files.checking.preview import Preview, key_of
+from distinv.files.checking.preview import Preview
 from distinv.files.checking.units import UnitConverter
-from distinv.files.export.exporting import SHORTFALL_COLUMN, is_added_by_export
+from distinv.files.parsing.export_columns import SHORTFALL_COLUMN, is_added_by_export
 from distinv.files.questions import answer, asking
 from distinv.files.reading.cell_formats import is_blank
-from distinv.files.reading.import_rows import ImportRow, amount_of
+from distinv.files.reading.import_rows import ImportRow, amount_of, key_of
 from distinv.files.reading.table import Table
 from distinv.files.reporting import can_report
 from distinv.inventory.protocol.level_key import LevelKey

@@ -8,8 +8,7 @@ from collections.abc import Iterator
 from functools import cached_property, lru_cache
 
 from distinv._util.messages import Message
-from distinv.files.checking.names import creating
-from distinv.files.questions import asking
+from distinv.files.questions import asking, creating
 from distinv.files.reading.cell_formats import folded
 from distinv.files.reading.row_reader import Row
 from distinv.files.reading.table import Table

@@ -13,8 +13,9 @@ from distinv.api.past_arguments import moment_of
 from distinv.api.periods import period_of
 from distinv.errors import InvalidRequest
 from distinv.files.export.export_file import ExportFile
-from distinv.files.export.exporting import COLUMNS, ConsistentExport
+from distinv.files.export.exporting import ConsistentExport
 from distinv.files.export.report import StockReport
+from distinv.files.parsing.export_columns import COLUMNS
 from distinv.model import ExportReport
 
 

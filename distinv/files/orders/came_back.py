@@ -18,7 +18,6 @@ from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
 from distinv.api.history.latest import BriefEntry, brief_entries_since, full_entries
 from distinv.files.booking.marks import looks_marked
-from distinv.files.checking.preview import key_of
 from distinv.files.orders.balance import OrderBalance
 from distinv.files.orders.ledger import BookedOrders
 from distinv.files.orders.order import PLANNED_SEQ, FileOrder, OrderPlan, TakeBack
@@ -26,7 +25,7 @@ from distinv.files.orders.restocking import Restocking
 from distinv.files.orders.shipping import Shipping
 from distinv.files.orders.statuses import OrderStatuses
 from distinv.files.questions import answer
-from distinv.files.reading.import_rows import ImportRow
+from distinv.files.reading.import_rows import ImportRow, key_of
 from distinv.files.reading.table import Table
 from distinv.files.timing.back_dated import is_rebooking
 from distinv.files.timing.departures import LISTED, RETURNS_ARE_LISTED

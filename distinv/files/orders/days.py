@@ -13,8 +13,6 @@ _WORD = re.compile(r"[^\W\d]+")
 _NUMBER = re.compile(r"\d+")
 _PADDING = re.compile(r"\b(20(?=\d\d\b)|)0*")
 """Matches the leading zeros of a number, and the century of a year."""
-FIXED_DATE = re.compile(words_for("fixed_day_part").regex + "{2,}")
-"""Matches the normalized heading of a date that stays the same when a sale changes its status."""
 
 
 def day_of(date: object, statuses: dict[str, object]) -> str:

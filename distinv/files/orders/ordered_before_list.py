@@ -20,11 +20,11 @@ from distinv.api.history.latest import brief_entries_since, full_entries
 from distinv.files.booking.booked_rows import entries_of, rows_in, undone_among
 from distinv.files.booking.importing import in_parts
 from distinv.files.booking.marks import ImportMark, read_mark
-from distinv.files.checking.preview import key_of
 from distinv.files.orders.importing import OrderImport
 from distinv.files.orders.ledger import order_key
 from distinv.files.orders.order import FileOrder, OrderPlan
 from distinv.files.questions import answer, asking
+from distinv.files.reading.import_rows import key_of
 from distinv.files.reading.table import Table
 from distinv.files.timing.moved import listed
 from distinv.files.timing.spans import OPEN

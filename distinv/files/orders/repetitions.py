@@ -14,14 +14,13 @@ from attrs import frozen
 from msgspec.structs import replace
 
 from distinv._util.messages import Message
-from distinv.files.checking.preview import key_of
 from distinv.files.orders.first_pass import OrderPass
 from distinv.files.orders.order import FileOrder
 from distinv.files.orders.quantities import units_of
 from distinv.files.orders.stages import Sign, sign_of_line
 from distinv.files.orders.verdicts import Role, Verdict, status_question
 from distinv.files.questions import answer
-from distinv.files.reading.import_rows import ImportRow
+from distinv.files.reading.import_rows import ImportRow, key_of
 from distinv.files.words import is_cancellation
 from distinv.model import Question
 

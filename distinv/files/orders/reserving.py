@@ -11,18 +11,17 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from msgspec.structs import replace
 
 from distinv._util.messages import Message
-from distinv.files.checking.preview import key_of
 from distinv.files.orders.balance import OrderBalance
 from distinv.files.orders.changes import OrderComparison
 from distinv.files.orders.days import date_in
 from distinv.files.orders.ledger import BookedOrders
-from distinv.files.orders.order import LEFT, WAITING, FileOrder, OrderPlan, Reserving
+from distinv.files.orders.order import FileOrder, OrderPlan, Reserving
 from distinv.files.orders.quantities import are_equal, units_of
 from distinv.files.orders.restocking import Restocking
 from distinv.files.orders.shipping import Shipping
 from distinv.files.orders.voided_shipments import VoidedShipments
 from distinv.files.questions import answer
-from distinv.files.reading.import_rows import ImportRow
+from distinv.files.reading.import_rows import LEFT, WAITING, ImportRow, key_of
 from distinv.files.reading.table import Table
 from distinv.files.timing.moved import span_of
 from distinv.files.timing.spans import Span

@@ -17,7 +17,7 @@ from distinv.errors import InvalidRequest
 from distinv.files.orders.backorders import WaitingMemo, WaitingOrder
 from distinv.files.orders.first_pass import OrderPass
 from distinv.files.orders.ledger import BookedOrders
-from distinv.files.orders.order import LEFT, WAITING, FileOrder, undated
+from distinv.files.orders.order import FileOrder, undated
 from distinv.files.orders.quantities import by_sku, units_of
 from distinv.files.orders.stages import (
     Sign,
@@ -30,7 +30,7 @@ from distinv.files.orders.stages import (
 )
 from distinv.files.orders.verdicts import Role, Verdict
 from distinv.files.questions import answer, asking
-from distinv.files.reading.import_rows import ImportRow
+from distinv.files.reading.import_rows import LEFT, WAITING, ImportRow
 from distinv.files.suggesting.columns import system_of
 from distinv.files.timing.departures import dates_are_departures, order_dates, shipping_dates
 from distinv.files.timing.moved import span_of

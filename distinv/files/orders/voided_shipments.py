@@ -10,11 +10,11 @@ from collections.abc import Iterable
 from distinv._util.messages import Message
 from distinv.files.orders.changes import OrderComparison
 from distinv.files.orders.ledger import BookedOrders
-from distinv.files.orders.order import WAITING, FileOrder, OrderPlan
+from distinv.files.orders.order import FileOrder, OrderPlan
 from distinv.files.orders.quantities import units_of
 from distinv.files.orders.shipping import Shipping
 from distinv.files.questions import answer
-from distinv.files.reading.import_rows import ImportRow
+from distinv.files.reading.import_rows import WAITING, ImportRow
 from distinv.files.reading.table import Table
 from distinv.inventory.protocol.level_key import LevelKey
 from distinv.model import Question

@@ -10,7 +10,7 @@ from attrs import define, evolve, field
 from distinv._util.messages import Message
 from distinv.errors import AnswerNeeded
 from distinv.files.doubts import new_columns, with_new_columns
-from distinv.files.export.exporting import is_added_by_export
+from distinv.files.parsing.export_columns import is_added_by_export
 from distinv.files.questions import asking
 from distinv.files.reading.columns import Columns, positions_of
 from distinv.files.reading.corrections import SIGNED

@@ -7,8 +7,8 @@ from attrs import evolve, frozen
 
 from distinv._util.messages import Message
 from distinv.errors import InvalidRequest
-from distinv.files.export.exporting import is_added_by_export
 from distinv.files.parsing.cells import Rows
+from distinv.files.parsing.export_columns import is_added_by_export
 from distinv.files.questions import answer, asking
 from distinv.files.reading.columns import ADDED_HEADINGS, Columns, labels_of, positions_of
 from distinv.files.reading.opening import HEADING_ROWS, check_one_sheet, headings_in

@@ -5,7 +5,7 @@ They raise the questions that an import without a layout would raise. A decision
 
 from attrs import evolve
 
-from distinv.files.export.exporting import is_added_by_export
+from distinv.files.parsing.export_columns import is_added_by_export
 from distinv.files.reading.columns import Columns, positions_of
 from distinv.files.reading.row_reader import RowReader
 from distinv.files.suggesting.columns import system_of

@@ -8,8 +8,7 @@ from distinv._util.messages import Message, join_messages
 from distinv.api import paging, query_builders
 from distinv.api.backend import Backend
 from distinv.errors import NotFound, PermissionDenied
-from distinv.files.checking.preview import key_of
-from distinv.files.reading.import_rows import ImportRow
+from distinv.files.reading.import_rows import ImportRow, key_of
 from distinv.inventory.protocol.level_key import LevelKey
 
 _ITEMS_SHOWN = 30

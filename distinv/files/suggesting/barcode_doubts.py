@@ -5,8 +5,8 @@ from collections.abc import Collection
 
 from distinv._util.messages import Message
 from distinv.errors import InvalidRequest
-from distinv.files.checking.barcodes import barcodes_in
 from distinv.files.doubts import POSSIBLE_BARCODES, UNUSED_BARCODES
+from distinv.files.parsing.barcode_cells import barcodes_in
 from distinv.files.questions import answer
 from distinv.files.reading.columns import ignore
 from distinv.files.reading.table import Table

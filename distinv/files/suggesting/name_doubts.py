@@ -5,7 +5,6 @@ from collections.abc import Mapping, Sequence
 from itertools import islice
 
 from distinv._util.messages import Message, join_messages
-from distinv.files.checking.item_details import ItemDetails
 from distinv.files.doubts import UNUSED_NAMES
 from distinv.files.questions import answer
 from distinv.files.reading.cell_formats import is_blank
@@ -29,13 +28,15 @@ _CODE_OR_ADDRESS = re.compile(r"(?=.*[\d_@/.])[!-~]+")
 _ITEM_WORDS = words_for("heading_product", "heading_name", "heading_description")
 
 
-def doubt_details(table: Table, details: ItemDetails, *, may_leave_unnamed: bool) -> None:
+def doubt_details(
+    table: Table, names_by_line: Mapping[int, str], *, are_items_new: bool, may_leave_unnamed: bool
+) -> None:
     """Add the doubts about ignored columns that seem to hold names, variants or barcodes."""
     if table.is_export or table.is_listed or table.has_handwritten_layout:
         return
-    doubt_barcodes(table, are_items_new=details.are_items_new)
+    doubt_barcodes(table, are_items_new=are_items_new)
     if table.heading_for("name"):
-        _doubt_shared_names(table, details.names_by_line)
+        _doubt_shared_names(table, names_by_line)
     elif may_leave_unnamed:
         _doubt_missing_names(table)
 

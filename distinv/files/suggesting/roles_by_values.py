@@ -6,7 +6,6 @@ from collections.abc import Container, Iterable, Sequence
 from itertools import islice, pairwise
 from typing import Any
 
-from distinv.files.orders.days import FIXED_DATE
 from distinv.files.reading.cell_formats import clean, number_of
 from distinv.files.reading.columns import Columns
 from distinv.files.reading.opening import HEADING_ROWS
@@ -14,6 +13,7 @@ from distinv.files.reading.table import Table
 from distinv.files.suggesting.headings import direction_of
 from distinv.files.suggesting.missing_columns import DATE
 from distinv.files.suggesting.topics import topic_of
+from distinv.files.timing.headings import FIXED_DATE
 from distinv.files.words import heading_of, scope_of, words_for
 
 _CHANGING = words_for("fixed_day_changing")

@@ -6,14 +6,13 @@ from typing import NamedTuple
 from distinv._util.messages import Message
 from distinv.errors import InvalidRequest
 from distinv.files.questions import answer
+from distinv.files.timing.spellings import DAY_FIRST, MONTH_FIRST
 from distinv.layout import IGNORE
 from distinv.model import Answer
 
 USE = "use"
 DAY_START = "day-start"
 DAY_END = "day-end"
-DAY_FIRST = "dmy"
-MONTH_FIRST = "mdy"
 
 _USES = (IGNORE, USE, DAY_START, DAY_END)
 

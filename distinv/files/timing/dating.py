@@ -19,20 +19,12 @@ from distinv.files.reading.cell_formats import is_blank, is_total
 from distinv.files.reading.columns import positions_of
 from distinv.files.reading.row_reader import Row
 from distinv.files.reading.table import Table
-from distinv.files.timing.choices import (
-    DAY_END,
-    DAY_START,
-    MONTH_FIRST,
-    USE,
-    Choice,
-    answers_for,
-    check_times,
-)
+from distinv.files.timing.choices import DAY_END, DAY_START, USE, Choice, answers_for, check_times
 from distinv.files.timing.columns import TITLE, TimeColumn, time_columns, title_column
 from distinv.files.timing.headings import DateMeaning, is_departure, meaning_of, open_columns
 from distinv.files.timing.lines import LineTimes, WrittenTimes
 from distinv.files.timing.spans import BELIEVED_US, DAY_US, NOW, OPEN, UNDATED, UNDATED_LINE, Span
-from distinv.files.timing.spellings import WrittenTime, read_time, tidied
+from distinv.files.timing.spellings import MONTH_FIRST, WrittenTime, read_time, tidied
 from distinv.inventory.protocol.reasons import meaning_of as meaning_of_reason
 from distinv.layout import IGNORE
 from distinv.model import Question, datetime_of

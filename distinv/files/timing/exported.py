@@ -17,10 +17,9 @@ from distinv.api.backend import Backend
 from distinv.api.history.stock import Moment, PastOnHand, read_stock, seq_at
 from distinv.errors import InvalidRequest
 from distinv.files.booking.tally import Tally
-from distinv.files.checking.preview import key_of
-from distinv.files.export.exporting import TIME_COLUMN
+from distinv.files.parsing.export_columns import TIME_COLUMN
 from distinv.files.questions import answer, asking
-from distinv.files.reading.import_rows import ImportRow
+from distinv.files.reading.import_rows import ImportRow, key_of
 from distinv.files.reading.table import Table
 from distinv.files.timing.columns import time_columns
 from distinv.files.timing.spans import NOW, answered_time_us

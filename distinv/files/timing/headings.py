@@ -1,5 +1,6 @@
 """Tell from its heading what a column of dates says about the goods."""
 
+import re
 from enum import Enum
 
 from distinv.files.reading.columns import positions_of
@@ -9,6 +10,8 @@ from distinv.files.timing.columns import TimeColumn, names_departure, time_colum
 from distinv.files.words import words_for
 from distinv.layout import IGNORE
 
+FIXED_DATE = re.compile(words_for("fixed_day_part").regex + "{2,}")
+"""Matches the normalized heading of a date that stays the same when a sale changes its status."""
 _UNTIMED_ROLES = (IGNORE, "date")
 
 

@@ -6,9 +6,9 @@ from collections.abc import Iterable, Mapping
 from sys import intern
 
 from distinv.config import SECOND
-from distinv.files.timing.choices import MONTH_FIRST
 from distinv.files.timing.spellings import (
     CELL_CHARS_MAX,
+    MONTH_FIRST,
     Spelling,
     TimeSpan,
     read_time,

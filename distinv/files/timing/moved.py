@@ -17,9 +17,8 @@ from distinv.api.history.counts import latest_counts
 from distinv.config import SECOND
 from distinv.errors import InvalidRequest
 from distinv.files.booking.booked_rows import sales_at
-from distinv.files.checking.preview import key_of
 from distinv.files.questions import answer, asking
-from distinv.files.reading.import_rows import ImportRow
+from distinv.files.reading.import_rows import ImportRow, key_of
 from distinv.files.reading.table import Table
 from distinv.files.reporting import can_report
 from distinv.files.timing.choices import answers_for

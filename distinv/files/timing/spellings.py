@@ -9,9 +9,10 @@ from typing import NamedTuple
 from distinv._util.zones import local_offsets
 from distinv.config import SECOND
 from distinv.files.reading.cell_formats import clean, is_blank
-from distinv.files.timing.choices import DAY_FIRST, MONTH_FIRST
 from distinv.files.words import MONTH_NAMES, words_for
 
+DAY_FIRST = "dmy"
+MONTH_FIRST = "mdy"
 CELL_CHARS_MAX = 60
 """A longer cell is prose, even if it mentions a date."""
 _CLOCK = re.compile(
