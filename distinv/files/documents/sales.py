@@ -90,7 +90,7 @@ class Sales:
     def _with_keys(self, rows: Sequence[ImportRow]) -> Iterator[tuple[str, Moment, ImportRow]]:
         month_first = is_month_first({row.day for row in rows}, datetime_of(self._now_us).date())
         for row in rows:
-            written = row.day or self._table.spans.day_of(row.line)
+            written = row.day or self._table.dates.spans.day_of(row.line)
             used_us = own_time_us(self._table, row)
             yield "", moment_of(written, used_us, month_first=month_first), row
 

@@ -208,7 +208,7 @@ class CameBack:
     def _sign_of_putting_back(
         self, order: FileOrder, plan: OrderPlan, back: TakeBack
     ) -> Message | None:
-        shown = self._table.spans.shown
+        shown = self._table.dates.spans.shown
         sold_us = self._sold_us(plan, back)
         for addition in self._additions_of(back.sku):
             if self._are_returns_listed(order) and not addition.is_return:
@@ -237,7 +237,7 @@ class CameBack:
 
     def _start_us(self, row: ImportRow) -> int:
         """A line without a date has no known start, and is taken for a new sale."""
-        span = self._table.spans.narrowed(span_of(self._table, row))
+        span = self._table.dates.spans.narrowed(span_of(self._table, row))
         return span.start_us or OPEN
 
 

@@ -147,7 +147,7 @@ class OrdersBeforeList:
             "WooCommerce subtracts an order before its goods leave, so that list probably lacks "
             "units that were still on the shelf",
             orders=listed(sorted({line.order for line in self._lacking})),
-            time=self._table.spans.shown(time_us),
+            time=self._table.dates.spans.shown(time_us),
         )
         add = Message("add their units to the stock, because WooCommerce had subtracted them")
         ignore = Message("add nothing, because the list included these units")

@@ -7,7 +7,7 @@ from itertools import product
 from distinv.config import SECOND
 from distinv.files.orders.order import FileOrder
 from distinv.files.reading.table import Table
-from distinv.files.timing.columns import time_columns
+from distinv.files.timing.columns import cells_of, time_columns
 from distinv.files.timing.dating import choices_for
 from distinv.files.timing.lines import LineTimes, WrittenTimes
 from distinv.files.timing.spans import DAY_US
@@ -29,7 +29,7 @@ class OtherReadings:
         for column in columns:
             if column.label not in choices:
                 continue
-            written = WrittenTimes(column.cells())
+            written = WrittenTimes(cells_of(self._table, column))
             orders = written.spelling().orders
             chosen = choices[column.label].order
             # `order` is that of day and month. Unless the user has chosen one that fits the column,
@@ -42,7 +42,7 @@ class OtherReadings:
         """Return whether some answer would give a line of the order one of these times."""
         table = self._table
         is_stated = table.options.occurred_at is not None or table.heading_for("occurred_at")
-        if not is_stated and not (table.reading and table.reading.is_chosen):
+        if not is_stated and not (table.dates.reading and table.dates.reading.is_chosen):
             return True  # Shops change the dates of their orders, so only `days` compares those.
         lines = [*order.lines, *order.dating_lines]
         periods = {reading.of(line) for reading, line in product(self._readings, lines)}

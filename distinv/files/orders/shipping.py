@@ -88,7 +88,7 @@ class Shipping:
 
     def _export_time_us(self) -> int:
         """A file without dates is taken to be fresh."""
-        spans = self._table.spans
+        spans = self._table.dates.spans
         latest_us = max([each.latest_us for each in (self._shipped, self._ordered) if each] or [0])
         stated = self._table.options.occurred_at
         if not latest_us and isinstance(stated, datetime):
@@ -247,9 +247,9 @@ class Shipping:
                 returned = returns[row.sku]
                 if returned.line == row.line:
                     returned = undated(returned)
-                    self._table.spans.record(row.line, _UNKNOWN)
+                    self._table.dates.spans.record(row.line, _UNKNOWN)
                 else:
-                    self._table.spans.record(row.line, span_of(self._table, returned))
+                    self._table.dates.spans.record(row.line, span_of(self._table, returned))
                 about = replace(row.about, occurred=returned.about.occurred)
                 yield replace(row, quantity=share, about=about, stage=LEFT, is_placed=True)
             if share < row.quantity or not row.quantity:
@@ -263,7 +263,7 @@ class Shipping:
 
     def _placed(self, order: FileOrder, row: ImportRow, reserved: WaitingOrder | None) -> ImportRow:
         """Give a row the span in which its goods have left."""
-        spans = self._table.spans
+        spans = self._table.dates.spans
         seen_us = reserved.memo.seen_us if reserved else 0
         ordered = self._order_date(order)
         stated = self._stated(order, row)
@@ -292,7 +292,7 @@ class Shipping:
         return stated
 
     def _within(self, row: ImportRow, span: Span) -> ImportRow:
-        spans = self._table.spans
+        spans = self._table.dates.spans
         spans.record(row.line, span)
         time_us = spans.booking_time_us(span) if span.name or span.end_us == OPEN else span.end_us
         return replace(row, about=replace(row.about, occurred=time_us), is_placed=True)
@@ -361,7 +361,7 @@ class Shipping:
             seen_us=self.seen_us,
             is_subtracted_in_shop=not self._system_name and any(map(self._is_subtracted, rows)),
             ordered_us=self.ordered_us(order),
-            listed_us=self._table.spans.now_us,
+            listed_us=self._table.dates.spans.now_us,
             file=self._table.digest[:8],
             day=rows[0].day if rows else "",
         )

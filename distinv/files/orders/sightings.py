@@ -42,7 +42,7 @@ class Sightings:
     def __init__(self, backend: Backend, job: OrderImport, table: Table) -> None:
         self._backend = backend
         self._job = job
-        self._spans = table.spans
+        self._spans = table.dates.spans
         self._choice = table.options.missing_orders
         self._memos: list[tuple[WaitingOrder, WaitingMemo]] = []
         self._shipments: list[tuple[WaitingOrder, Span]] = []

@@ -62,7 +62,10 @@ class VoidedShipments:
         return Counter()
 
     def _is_older_than(self, booked_us: int) -> bool:
-        if self._table.options.changed_orders == "skip" or booked_us >= self._table.spans.now_us:
+        if (
+            self._table.options.changed_orders == "skip"
+            or booked_us >= self._table.dates.spans.now_us
+        ):
             return True
         return self._shipping.lacks_later_orders
 
@@ -104,7 +107,7 @@ class VoidedShipments:
             "order {reference!r} was booked as shipped at {time}, but this file shows it as "
             "unshipped; either the file is older, or the shipment was cancelled",
             reference=order.reference,
-            time=self._table.spans.shown(booked_us),
+            time=self._table.dates.spans.shown(booked_us),
         )
         older = Message("leave such orders shipped, because this file is older")
         voided = Message("reserve such orders again, because their goods are on the shelf")

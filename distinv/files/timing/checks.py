@@ -63,7 +63,7 @@ class TimeChecks:
         )
         await booking.find_sent_batches()
         await check_figures(self._backend, self._table, path, booking.pending_rows())
-        if self._table.has_dated_rows:
+        if self._table.dates.has_dated_rows:
             await self._booked.ask(booking.pending_rows())
             self._job.preview.included = self._booked.included_units
 

@@ -4,13 +4,11 @@ from array import array
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator
 from itertools import islice
-from typing import TypeAlias
-
-from attrs import frozen
 
 from distinv.files.parsing.cells import CellRow
 from distinv.files.reading.columns import positions_of
 from distinv.files.reading.table import Table
+from distinv.files.timing.date_readings import TimeColumn, cell_at
 from distinv.files.timing.spellings import is_clock, is_time, tidied
 from distinv.files.words import words_for
 
@@ -23,46 +21,16 @@ _TITLE_WORDS = 30
 _TIME_WORDS = 5
 """The length of a time such as "March 2, 2026 8:00 AM"."""
 
-ColumnKey: TypeAlias = tuple[str, int | str | None, int | str | None]
 
-
-@frozen
-class TimeColumn:
-    """A column of dates, together with any separate column for their times of day."""
-
-    table: Table
-    label: str
-    day_place: int | str | None
-    """The position or JSON key of the dates, or None if the file has only times of day."""
-    clock_place: int | str | None = None
-    title_time: str = ""
-    title_words: str = ""
-    """For the `TITLE`, its date and the rest of its text."""
-
-    @property
-    def heading(self) -> str:
-        return self.title_words if self.title_time else self.label
-
-    @property
-    def key(self) -> ColumnKey:
-        """The source of the cells. A label may be read with or without a column of clocks."""
-        return self.label, self.day_place, self.clock_place
-
-    def cells(self) -> Iterator[tuple[int, str]]:
-        """Iterate over the number and the written time of every line."""
-        if self.table.kind != "orders":
-            return ((row.line, self.cell_in(row)) for row in _raw_rows(self.table))
-        # The dates of orders are needed several times, and each pass parses the whole file.
-        if self.key not in self.table.time_cells:
-            _keep_cells(self.table, [self, *_shipping_columns(self.table)])
-        lines, cells = self.table.time_cells[self.key]
-        return zip(lines, cells, strict=True)
-
-    def cell_in(self, row: CellRow) -> str:
-        cell = self.title_time or _cell_at(row, self.day_place)
-        if self.clock_place is None:
-            return cell
-        return f"{cell} {_cell_at(row, self.clock_place)}"
+def cells_of(table: Table, column: TimeColumn) -> Iterator[tuple[int, str]]:
+    """Iterate over the number and the written time of every line."""
+    if table.kind != "orders":
+        return ((row.line, column.cell_in(row)) for row in _raw_rows(table))
+    # The dates of orders are needed several times, and each pass parses the whole file.
+    if column.key not in table.dates.time_cells:
+        _keep_cells(table, [column, *_shipping_columns(table)])
+    lines, cells = table.dates.time_cells[column.key]
+    return zip(lines, cells, strict=True)
 
 
 def names_departure(heading: str) -> bool:
@@ -79,7 +47,7 @@ def _shipping_columns(table: Table) -> list[TimeColumn]:
 
 def _keep_cells(table: Table, columns: Iterable[TimeColumn]) -> None:
     """Read the columns that the table has not kept yet, in one pass over the file."""
-    missing = {column.key: column for column in columns if column.key not in table.time_cells}
+    missing = {column.key: column for column in columns if column.key not in table.dates.time_cells}
     kept: list[tuple[TimeColumn, list[str]]] = [(column, []) for column in missing.values()]
     lines = array("q")
     for row in _raw_rows(table):
@@ -89,7 +57,7 @@ def _keep_cells(table: Table, columns: Iterable[TimeColumn]) -> None:
             # Equal neighbors share one string.
             texts.append(texts[-1] if texts and texts[-1] == cell else cell)
     for column, texts in kept:
-        table.time_cells[column.key] = lines, texts
+        table.dates.time_cells[column.key] = lines, texts
 
 
 def time_columns(table: Table, chosen: Collection[str] = ()) -> list[TimeColumn]:
@@ -97,9 +65,9 @@ def time_columns(table: Table, chosen: Collection[str] = ()) -> list[TimeColumn]
 
     The `chosen` headings are dates whatever their cells say, so that bad cells get reported.
     """
-    if table.time_samples is None or table.is_json:  # JSON keys appear as the rows are read.
-        table.time_samples = _samples(table)
-    samples = table.time_samples
+    if table.dates.time_samples is None or table.is_json:  # JSON keys appear as the rows are read.
+        table.dates.time_samples = _samples(table)
+    samples = table.dates.time_samples
     places = list(samples)
     labels = list(map(str, places)) if table.is_json else table.labels(table.headings)
     cells = list(samples.values())
@@ -107,7 +75,7 @@ def time_columns(table: Table, chosen: Collection[str] = ()) -> list[TimeColumn]
     days.update(positions_of(chosen, labels[: len(places)]).values())
     clocks = [index for index, texts in enumerate(cells) if _are_mostly(is_clock, texts)]
     if not days:
-        return [TimeColumn(table, labels[index], None, places[index]) for index in clocks]
+        return [TimeColumn(labels[index], None, places[index]) for index in clocks]
     columns = []
     for index in sorted(days):
         # With several dates, a time of day belongs only to the one right before it.
@@ -115,7 +83,7 @@ def time_columns(table: Table, chosen: Collection[str] = ()) -> list[TimeColumn]
         clock_place = None
         if partner in clocks and _are_mostly(_is_bare_day, cells[index]):
             clock_place = places[partner]
-        columns.append(TimeColumn(table, labels[index], places[index], clock_place))
+        columns.append(TimeColumn(labels[index], places[index], clock_place))
     return columns
 
 
@@ -128,7 +96,7 @@ def title_column(table: Table) -> TimeColumn | None:
     for row in table.above:
         words = " ".join(map(str, row.cells)).split()[:_TITLE_WORDS]
         while text := _take_time(words):
-            columns.append(TimeColumn(table, TITLE, 0, None, text, " ".join(words).strip(" :")))
+            columns.append(TimeColumn(TITLE, 0, None, text, " ".join(words).strip(" :")))
     return columns[0] if len(columns) == 1 else None
 
 
@@ -155,7 +123,7 @@ def _samples(table: Table) -> dict[int | str, list[str]]:
     for row in islice(rows, _SAMPLE_ROWS):
         for place in row.cells if table.is_json else range(len(table.headings)):
             texts = samples[place]
-            if len(texts) < _SAMPLE_CELLS and (text := tidied(_cell_at(row, place))):
+            if len(texts) < _SAMPLE_CELLS and (text := tidied(cell_at(row, place))):
                 texts.append(text)
     if table.is_json:  # The first objects may lack a key altogether.
         named: list[int | str] = [*samples, *table.unused, *table.times]
@@ -175,7 +143,7 @@ def _later_samples(rows: Iterator[CellRow], places: list[int | str]) -> dict[int
         if not lacking:
             break
         for place in lacking.copy():
-            cell = _cell_at(row, place)
+            cell = cell_at(row, place)
             if cell and (text := tidied(cell)):
                 samples[place].append(text)
                 if len(samples[place]) == _SAMPLE_CELLS:
@@ -196,13 +164,3 @@ def _is_bare_day(text: str) -> bool:
 def _raw_rows(table: Table) -> Iterator[CellRow]:
     """Return the rows below the headings. Unlike `cell_rows`, this needs no known JSON keys."""
     return table.source(table.heading_line, len(table.headings))
-
-
-def _cell_at(row: CellRow, place: int | str | None) -> str:
-    """Return a cell as text, or "" if a short row or a JSON object lacks it."""
-    if place is None:
-        return ""
-    try:
-        return str(row.cells[place] or "")
-    except LookupError:
-        return ""

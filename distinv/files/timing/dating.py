@@ -2,15 +2,13 @@
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from datetime import date, datetime, time, timedelta, tzinfo
-from functools import cache, lru_cache
+from datetime import datetime, tzinfo
 
 from msgspec.structs import replace
 
 from distinv._util.messages import Message, text_of
-from distinv._util.times import DAY_END as LAST_INSTANT
-from distinv._util.times import UnclearTime, on_local_day, parse_time
-from distinv._util.zones import local_offsets, local_zone_name
+from distinv._util.times import parse_time
+from distinv._util.zones import local_zone_name
 from distinv.api.arguments import time_us_of
 from distinv.api.history.names import COUNT
 from distinv.errors import InvalidRequest
@@ -19,112 +17,38 @@ from distinv.files.reading.cell_formats import is_blank, is_total
 from distinv.files.reading.columns import positions_of
 from distinv.files.reading.row_reader import Row
 from distinv.files.reading.table import Table
-from distinv.files.timing.choices import DAY_END, DAY_START, USE, Choice, answers_for, check_times
-from distinv.files.timing.columns import TITLE, TimeColumn, time_columns, title_column
-from distinv.files.timing.headings import DateMeaning, is_departure, meaning_of, open_columns
+from distinv.files.timing.choices import USE, Choice, answers_for, check_times
+from distinv.files.timing.columns import TITLE, cells_of, time_columns, title_column
+from distinv.files.timing.date_readings import DateMeaning, Reading, TimeColumn
+from distinv.files.timing.headings import is_departure, meaning_of, open_columns
 from distinv.files.timing.lines import LineTimes, WrittenTimes
-from distinv.files.timing.spans import BELIEVED_US, DAY_US, NOW, OPEN, UNDATED, UNDATED_LINE, Span
-from distinv.files.timing.spellings import MONTH_FIRST, WrittenTime, read_time, tidied
+from distinv.files.timing.spans import DAY_US, NOW, OPEN, UNDATED, UNDATED_LINE, Span
 from distinv.inventory.protocol.reasons import meaning_of as meaning_of_reason
 from distinv.layout import IGNORE
 from distinv.model import Question, datetime_of
 
-_CACHED_CELLS = 1_024
 _NOT_YET = Span(OPEN, OPEN)
 """The span of an order's line that moves now, unless another of its lines has a time."""
 
 
-class Reading:
-    """One way to get spans from a column. Unless a person chose it, it skips unreadable cells."""
-
-    def __init__(
-        self, column: TimeColumn, choice: Choice, meaning: DateMeaning, *, is_chosen: bool = False
-    ) -> None:
-        self.column = column
-        self.choice = choice
-        self.meaning = meaning
-        self.is_chosen = is_chosen
-        self._spans = column.table.spans
-        self._steady_zone = cache(_steady_zone)
-        # `departures` asks again for the date of every order, and keeps the spans anyway.
-        cached_cells = None if column.table.kind == "orders" else _CACHED_CELLS
-        self.span_of = lru_cache(cached_cells)(self._span_of)
-
-    def _span_of(self, cell: str) -> Span | None:
-        """Return what a cell says, or None if nothing. A chosen reading raises InvalidRequest."""
-        text = tidied(cell)
-        if not text:
-            return None
-        written = read_time(text, month_first=self.choice.order == MONTH_FIRST)
-        if written is None and self.is_chosen:
-            raise InvalidRequest(Message("{text!r:.60} is not a date; correct it", text=text))
-        if written is None:
-            return None
-        span = self._period_of(written, text)
-        if span.start_us > self._spans.now_us + BELIEVED_US and not self.is_chosen:
-            return None
-        lasts_until_now = span.name and span.end_us >= self._spans.now_us
-        if lasts_until_now or self.meaning is DateMeaning.EARLIEST:
-            return Span(span.start_us, self._spans.open_end_us, str(written.day))
-        return span
-
-    def _period_of(self, written: WrittenTime, text: str) -> Span:
-        if written.clock is not None and (instant := self._instant_of(written)):
-            time_us = time_us_of(instant)
-            return Span(time_us, time_us)
-        start_us = self._edge_us(written.day, time.min)
-        end_us = self._edge_us(written.day, LAST_INSTANT)
-        if written.clock is None:
-            if self.choice.use == DAY_START:
-                return Span(start_us, start_us)
-            if self.choice.use == DAY_END:
-                return Span(end_us, end_us)
-            return Span(start_us, end_us, str(written.day))
-        if not self.is_chosen:  # In any zone, the time is within a day of the written date.
-            return Span(start_us - DAY_US, end_us + DAY_US, str(written.day))
-        raise InvalidRequest(
-            Message(
-                "the time {text!r:.60} is ambiguous; write it with an offset such as +01:00",
-                text=text,
-            )
-        )
-
-    def _edge_us(self, day: date, edge: time) -> int:
-        if zone := self._spans.zone or self._steady_zone(day):
-            return time_us_of(datetime.combine(day, edge, zone))
-        return time_us_of(on_local_day(day, edge))
-
-    def _instant_of(self, written: WrittenTime) -> datetime | None:
-        """Return the exact time, or None if its zone or a change of the clocks leaves it open."""
-        assert written.clock is not None
-        clock = written.clock.time
-        zone_name = written.clock.zone_name
-        if zone_name and zone_name not in local_offsets():
-            return None
-        if self._spans.zone and not clock.tzinfo and not zone_name:
-            first = datetime.combine(written.day, clock, self._spans.zone)
-            return first if first.utcoffset() == first.replace(fold=1).utcoffset() else None
-        if zone := clock.tzinfo or self._steady_zone(written.day):
-            return datetime.combine(written.day, clock, zone)
-        with suppress(UnclearTime):
-            return parse_time(f"{written.day} {clock}")
-        return None
-
-
-def readings_of(column: TimeColumn) -> list[Reading]:
+def readings_of(table: Table, column: TimeColumn) -> list[Reading]:
     """Return a reading for each plausible order of day and month, the likelier one first."""
-    known = column.table.readings
+    known = table.dates.readings
     if column.key not in known:
-        choices = [Choice(USE, order) for order in _plausible_orders(column)]
-        known[column.key] = [Reading(column, choice, meaning_of(column)) for choice in choices]
+        choices = [Choice(USE, order) for order in _plausible_orders(table, column)]
+        meaning = meaning_of(table, column)
+        known[column.key] = [
+            Reading(column, choice, meaning, table.dates.spans, kind=table.kind)
+            for choice in choices
+        ]
     return known[column.key]
 
 
-def _plausible_orders(column: TimeColumn) -> Sequence[str]:
-    written = WrittenTimes(column.cells())
+def _plausible_orders(table: Table, column: TimeColumn) -> Sequence[str]:
+    written = WrittenTimes(cells_of(table, column))
     orders = written.spelling().orders
     if len(orders) > 1:
-        now_us = column.table.spans.now_us
+        now_us = table.dates.spans.now_us
         latest_us = {order: LineTimes(written, order).latest_us for order in orders}
         # Files list the past, and are mostly fresh.
         past = [order for order in orders if latest_us[order] <= now_us + DAY_US]
@@ -160,24 +84,26 @@ def chosen_column(table: Table) -> TimeColumn | None:
 
 
 def dated_rows(table: Table) -> Iterator[Row]:
-    """Return the table's rows with their times, and record their spans in `table.spans`."""
+    """Return the table's rows with their times, and record their spans in `table.dates.spans`."""
     check_times(table.times)  # A layout may have been edited.
     if table.kind == "items":
         return table.rows()
     reading = _reading_for(table)
-    table.reading = reading
+    table.dates.reading = reading
     if reading is None:
         return _completed(table, table.rows())
     if table.wanted.subject == "stock":
-        return _completed(table, _at_earliest_shelves(reading))
-    return _completed(table, _with_times(reading))
+        return _completed(table, _at_earliest_shelves(table, reading))
+    return _completed(table, _with_times(table, reading))
 
 
 def _reading_for(table: Table) -> Reading | None:
     """Return the column that a person has chosen, or else the one with the clearest heading."""
     if column := chosen_column(table):
-        choice = _settled(column, choices_for(table, [column])[column.label])
-        return Reading(column, choice, DateMeaning.EVENT, is_chosen=True)
+        choice = _settled(table, column, choices_for(table, [column])[column.label])
+        return Reading(
+            column, choice, DateMeaning.EVENT, table.dates.spans, kind=table.kind, is_chosen=True
+        )
     if table.heading_for("occurred_at"):
         return None
     columns = open_columns(table)
@@ -185,18 +111,18 @@ def _reading_for(table: Table) -> Reading | None:
         return None  # The keys of a JSON file get their roles only when its rows are read.
     # Every order has the date on which it was placed, but not all have been shipped.
     columns.sort(
-        key=lambda column: (is_departure(column), column.label != table.heading_for("date"))
+        key=lambda column: (is_departure(table, column), column.label != table.heading_for("date"))
     )
     for meaning in DateMeaning.EVENT, DateMeaning.EARLIEST:
         for column in columns:
-            if meaning_of(column) is meaning:
-                return readings_of(column)[0]
+            if meaning_of(table, column) is meaning:
+                return readings_of(table, column)[0]
     return None
 
 
-def _settled(column: TimeColumn, choice: Choice) -> Choice:
+def _settled(table: Table, column: TimeColumn, choice: Choice) -> Choice:
     """Fit a choice to the way this file writes its dates. Ask if that leaves them ambiguous."""
-    spelling = WrittenTimes(column.cells()).spelling()
+    spelling = WrittenTimes(cells_of(table, column)).spelling()
     orders = [choice.order] if choice.order in spelling.orders else spelling.orders
     if len(orders) == 1:
         return Choice(choice.use, orders[0])
@@ -207,11 +133,10 @@ def _settled(column: TimeColumn, choice: Choice) -> Choice:
     raise asking(Question("time", column.label, text, tuple(answers_for(column.label, orders))))
 
 
-def _with_times(reading: Reading) -> Iterator[Row]:
+def _with_times(table: Table, reading: Reading) -> Iterator[Row]:
     """Yield the rows with the times of their lines. An unreadable time makes its row invalid."""
-    table = reading.column.table
-    cells = reading.column.cells()
-    blank_span = _NOT_YET if is_departure(reading.column) else None
+    cells = cells_of(table, reading.column)
+    blank_span = _NOT_YET if is_departure(table, reading.column) else None
     line = 0
     cell = ""
     for row in table.rows():
@@ -238,36 +163,28 @@ def _place(table: Table, row: Row, span: Span) -> None:
     stated_us = time_us_of(stated) if isinstance(stated, datetime) else OPEN
     if stated is not None and (span is _NOT_YET or span.start_us <= stated_us <= span.end_us):
         return  # The option is more exact, and applies to the rows that are left without a time.
-    table.spans.record(row.line, span)
-    if time_us := table.spans.booking_time_us(span):
+    table.dates.spans.record(row.line, span)
+    if time_us := table.dates.spans.booking_time_us(span):
         row.values["occurred_at"] = datetime_of(time_us)
 
 
-def _steady_zone(day: date) -> tzinfo | None:
-    """Return the local offset of a day, or None near a change of the clocks."""
-    zone = on_local_day(day - timedelta(days=1), time.min).tzinfo
-    next_zone = on_local_day(day + timedelta(days=1), LAST_INSTANT).tzinfo
-    return zone if zone == next_zone else None
-
-
-def _at_earliest_shelves(reading: Reading) -> Iterator[Row]:
+def _at_earliest_shelves(table: Table, reading: Reading) -> Iterator[Row]:
     """Yield a sheet's rows, each at the earliest time of its level.
 
     An item's shelves are added up to one count, which has one time. With the earliest, a sale
     between two shelves leaves the stock too low rather than too high. A stocktake asks about such a
     sale instead, so its rows keep any time of their own.
     """
-    column = reading.column
-    keeps_times = column.table.kind == "count"
-    column.table.has_dated_parts = keeps_times
+    keeps_times = table.kind == "count"
+    table.dates.has_dated_parts = keeps_times
     earliest: dict[tuple[str, str], datetime] = {}
-    for row in _with_times(reading):
+    for row in _with_times(table, reading):
         counted_at = row.values.get("occurred_at")
         if isinstance(counted_at, datetime):
             level = _level_of(row)
             earliest[level] = min(counted_at, earliest.get(level, counted_at))
     has_several_times = False
-    for row in _with_times(reading):
+    for row in _with_times(table, reading):
         counted_at = earliest.get(_level_of(row))
         if counted_at is not None and keeps_times:
             row.values.setdefault("occurred_at", counted_at)
@@ -276,9 +193,7 @@ def _at_earliest_shelves(reading: Reading) -> Iterator[Row]:
             row.values["occurred_at"] = counted_at
         yield row
     if has_several_times:
-        column.table.notes.append(
-            Message("the lines of each item have the earliest of their times")
-        )
+        table.notes.append(Message("the lines of each item have the earliest of their times"))
 
 
 def _level_of(row: Row) -> tuple[str, str]:
@@ -291,7 +206,7 @@ def _completed(table: Table, rows: Iterator[Row]) -> Iterator[Row]:
 
     A `set` row that is no count would drop its time, and so undo the sales since then.
     """
-    spans = table.spans
+    spans = table.dates.spans
     default = _default_time(table)
     is_count = table.kind == "set" and table.options.occurred_at == NOW
     has_times = False
@@ -320,7 +235,7 @@ def _completed(table: Table, rows: Iterator[Row]) -> Iterator[Row]:
         if is_count or (table.kind == "set" and "occurred_at" in values):
             _mark_as_count(row)
         yield row
-    if has_times and table.names_zone:
+    if has_times and table.dates.names_zone:
         zone = str(spans.zone or local_zone_name())
         table.notes.append(Message("the file's times are read in the time zone {zone}", zone=zone))
 
@@ -338,7 +253,7 @@ def _read_written_time(row: Row, zone: tzinfo | None) -> None:
 def _default_time(table: Table) -> datetime | None:
     """Return the time of the rows that have no date, or None for the servers' present."""
     stated = table.options.occurred_at
-    spans = table.spans
+    spans = table.dates.spans
     if isinstance(stated, datetime):
         return stated
     if stated == NOW:

@@ -11,9 +11,10 @@ from distinv.files.questions import answer
 from distinv.files.reading.cell_formats import is_blank
 from distinv.files.reading.table import Table
 from distinv.files.timing.choices import Choice, answers_for
-from distinv.files.timing.columns import TimeColumn, names_departure, time_columns
-from distinv.files.timing.dating import Reading, choices_for, readings_of
-from distinv.files.timing.headings import DateMeaning, is_departure
+from distinv.files.timing.columns import cells_of, names_departure, time_columns
+from distinv.files.timing.date_readings import DateMeaning, Reading, TimeColumn
+from distinv.files.timing.dating import choices_for, readings_of
+from distinv.files.timing.headings import is_departure
 from distinv.files.timing.spans import Span
 from distinv.files.timing.spellings import is_time, tidied
 from distinv.files.words import words_for
@@ -45,25 +46,27 @@ class Departures(NamedTuple):
     """When the source's previous file was exported, or 0. See the option `returns`."""
 
 
-class Dates:
+class LineDates:
     """A column of dates by line. If day and month can be swapped, a cell spans both readings."""
 
-    def __init__(self, column: TimeColumn) -> None:
-        table = column.table
+    def __init__(self, table: Table, column: TimeColumn) -> None:
         self.label = column.label
         choice = choices_for(table, [column]).get(column.label)
         self.is_ignored = choice is not None and choice.use == IGNORE
-        readings = readings_of(column)
+        readings = readings_of(table, column)
         self._orders = [reading.choice.order for reading in readings]
         if choice is not None and not self.is_ignored:
             self._orders = [choice.order] if choice.order in self._orders else self._orders
             choices = [Choice(choice.use, order) for order in self._orders]
-            readings = [Reading(column, each, DateMeaning.EVENT) for each in choices]
+            readings = [
+                Reading(column, each, DateMeaning.EVENT, table.dates.spans, kind=table.kind)
+                for each in choices
+            ]
         self.spans: dict[int, Span] = {}
         """The dates that have passed."""
         self.unreadable: dict[int, str] = {}
         self.has_dates = False
-        for line, cell in column.cells():
+        for line, cell in cells_of(table, column):
             if cell:
                 self._add(line, cell, readings)
 
@@ -95,13 +98,13 @@ def _covering(span: Span, other: Span) -> Span:
     return replace(min(span, other), end_us=max(span.end_us, other.end_us))
 
 
-def shipping_dates(table: Table) -> Dates | None:
+def shipping_dates(table: Table) -> LineDates | None:
     """Return the column that says when orders were shipped. Its empty cells mean "not yet"."""
     layout = table.used_layout(None)
     labels = [label for label in layout.columns if names_departure(label)]
     if table.is_json:
         labels += [key for key in table.unused if names_departure(key) and key not in labels]
-    reading = table.reading
+    reading = table.dates.reading
     if reading and reading.column.label in labels:
         labels.insert(0, reading.column.label)
     # Goods are delivered after they have left, and the date may be only a customer's wish.
@@ -118,11 +121,11 @@ def shipping_dates(table: Table) -> Dates | None:
     return None
 
 
-def order_dates(table: Table) -> Dates | None:
+def order_dates(table: Table) -> LineDates | None:
     """Return the column that dates the lines, unless it has their shipping dates."""
-    reading = table.reading
-    if reading and not is_departure(reading.column):
-        return Dates(reading.column)
+    reading = table.dates.reading
+    if reading and not is_departure(table, reading.column):
+        return LineDates(table, reading.column)
     for label in table.heading_for("occurred_at"), table.heading_for("date"):
         if label and not names_departure(label):
             dates = _dates_under(table, label)
@@ -132,7 +135,7 @@ def order_dates(table: Table) -> Dates | None:
 
 def dates_are_departures(table: Table) -> bool:
     """Return whether the rows have the times at which their goods moved, and not order dates."""
-    reading = table.reading
+    reading = table.dates.reading
     label = table.heading_for("occurred_at")
     if reading is not None:
         label = reading.column.heading
@@ -145,6 +148,6 @@ def dates_are_departures(table: Table) -> bool:
     return not is_plain and not words_for("time_of_order").occurs_in(label)
 
 
-def _dates_under(table: Table, label: str) -> Dates | None:
+def _dates_under(table: Table, label: str) -> LineDates | None:
     columns = [column for column in time_columns(table, [label]) if column.label == label]
-    return Dates(columns[0]) if columns else None
+    return LineDates(table, columns[0]) if columns else None

@@ -21,7 +21,7 @@ from distinv.files.parsing.export_columns import TIME_COLUMN
 from distinv.files.questions import answer, asking
 from distinv.files.reading.import_rows import ImportRow, key_of
 from distinv.files.reading.table import Table
-from distinv.files.timing.columns import time_columns
+from distinv.files.timing.columns import cells_of, time_columns
 from distinv.files.timing.spans import NOW, answered_time_us
 from distinv.inventory.protocol.level_key import LevelKey
 from distinv.inventory.protocol.rules import LIMITS
@@ -56,7 +56,7 @@ def _by_export(
     cells: dict[int, str] = {}
     for column in time_columns(table, [TIME_COLUMN]):
         if column.label == TIME_COLUMN:
-            cells = dict(column.cells())
+            cells = dict(cells_of(table, column))
     times_us = {}
     for cell in set(cells.values()):
         with suppress(InvalidRequest):

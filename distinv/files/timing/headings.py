@@ -1,12 +1,12 @@
 """Tell from its heading what a column of dates says about the goods."""
 
 import re
-from enum import Enum
 
 from distinv.files.reading.columns import positions_of
 from distinv.files.reading.table import Table
 from distinv.files.timing.choices import Choice
-from distinv.files.timing.columns import TimeColumn, names_departure, time_columns, title_column
+from distinv.files.timing.columns import names_departure, time_columns, title_column
+from distinv.files.timing.date_readings import DateMeaning, TimeColumn
 from distinv.files.words import words_for
 from distinv.layout import IGNORE
 
@@ -15,15 +15,7 @@ FIXED_DATE = re.compile(words_for("fixed_day_part").regex + "{2,}")
 _UNTIMED_ROLES = (IGNORE, "date")
 
 
-class DateMeaning(Enum):
-    EVENT = "the goods moved or were counted then"
-    EARLIEST = "the goods moved then or later, as after the date of an order"
-    UNKNOWN = "only a person can tell"
-    UNRELATED = "an expiry date, or that of the last edit"
-
-
-def meaning_of(column: TimeColumn) -> DateMeaning:
-    table = column.table
+def meaning_of(table: Table, column: TimeColumn) -> DateMeaning:
     heading = column.heading
     if words_for("time_unrelated").occurs_in(heading):
         return DateMeaning.UNRELATED
@@ -53,9 +45,9 @@ def _names_this_count(column: TimeColumn) -> bool:
     return harmless.issuperset(counted.others_in(column.heading.partition("(")[0]))
 
 
-def is_departure(column: TimeColumn) -> bool:
+def is_departure(table: Table, column: TimeColumn) -> bool:
     """Return whether a column says when orders were shipped. Its empty cells mean "not yet"."""
-    return column.table.kind == "orders" and names_departure(column.heading)
+    return table.kind == "orders" and names_departure(column.heading)
 
 
 def open_columns(table: Table) -> list[TimeColumn]:
@@ -73,7 +65,7 @@ def open_columns(table: Table) -> list[TimeColumn]:
     return [
         column
         for position, column in enumerate(found)
-        if position not in taken and meaning_of(column) is not DateMeaning.UNRELATED
+        if position not in taken and meaning_of(table, column) is not DateMeaning.UNRELATED
     ]
 
 

@@ -22,9 +22,11 @@ from distinv.files.reading.import_rows import ImportRow, key_of
 from distinv.files.reading.table import Table
 from distinv.files.reporting import can_report
 from distinv.files.timing.choices import answers_for
-from distinv.files.timing.dating import Reading, readings_of
+from distinv.files.timing.columns import cells_of
+from distinv.files.timing.date_readings import DateMeaning, Reading
+from distinv.files.timing.dating import readings_of
 from distinv.files.timing.departures import RETURNS_ARE_LISTED, Departures
-from distinv.files.timing.headings import DateMeaning, meaning_of, open_columns
+from distinv.files.timing.headings import meaning_of, open_columns
 from distinv.files.timing.overwrites import EarlierLists
 from distinv.files.timing.spans import (
     ALL_ORDERS,
@@ -66,7 +68,7 @@ Movements: TypeAlias = Callable[[], Iterable[Sequence[ImportRow]]]
 
 async def begin_undated_sales(backend: Backend, table: Table, rows: Iterable[ImportRow]) -> None:
     """Let the span of undated sales begin where the previous import of their source has ended."""
-    spans = table.spans
+    spans = table.dates.spans
     spans.undated = replace(spans.undated, start_us=0)
     levels = await backend.run_blocking(partial(_undated_sample, table, rows))
     recent_us = spans.now_us - _USUAL_GAP_US
@@ -83,7 +85,7 @@ async def _end_of_previous(
     source = table.options.source_name
     previous_us = {location: 0 for _, location in levels}
     for row in await sales_at(backend, dict.fromkeys(levels, since_us), _SEARCHED_ENTRIES):
-        is_earlier = row.booked_us < table.spans.now_us - _SAME_EVENING_US
+        is_earlier = row.booked_us < table.dates.spans.now_us - _SAME_EVENING_US
         if row.units and is_earlier and row.mark.document.source == source:
             location = row.entry.location
             previous_us[location] = max(previous_us[location], row.moved_us)
@@ -100,12 +102,12 @@ def _undated_sample(table: Table, rows: Iterable[ImportRow]) -> list[LevelKey]:
 
 def span_of(table: Table, row: ImportRow) -> Span:
     """Return a row's span according to its own line, before any answer has narrowed it."""
-    span = table.spans.of_line(row.line)
+    span = table.dates.spans.of_line(row.line)
     if span is not None:
-        return table.spans.undated if span is UNDATED_LINE else span
+        return table.dates.spans.undated if span is UNDATED_LINE else span
     if time_us := row.about.occurred_at_us:
         return Span(time_us, time_us)
-    return table.spans.undated if table.options.occurred_at is None else Span(OPEN, OPEN)
+    return table.dates.spans.undated if table.options.occurred_at is None else Span(OPEN, OPEN)
 
 
 def own_time_us(table: Table, row: ImportRow) -> int | None:
@@ -113,8 +115,8 @@ def own_time_us(table: Table, row: ImportRow) -> int | None:
     stated = table.options.occurred_at
     time_us = row.about.occurred_at_us
     is_of_file = isinstance(stated, datetime) and time_us == time_us_of(stated)
-    is_now = time_us == table.spans.open_end_us
-    return None if is_of_file or is_now or table.spans.of_line(row.line) else time_us
+    is_now = time_us == table.dates.spans.open_end_us
+    return None if is_of_file or is_now or table.dates.spans.of_line(row.line) else time_us
 
 
 class MovementCheck:
@@ -133,7 +135,7 @@ class MovementCheck:
         self._departures = departures
         self._backend = backend
         self._table = table
-        self._spans = table.spans
+        self._spans = table.dates.spans
         self._movements = movements
         self._known_us: dict[LevelKey, int] = {}
         """The time of each level's latest count before the booking."""
@@ -198,13 +200,13 @@ class MovementCheck:
 
     def _ask_about_columns(self) -> None:
         """Ask if another column, or another order of day and month, would give other stock."""
-        used: Reading | None = self._table.reading
+        used: Reading | None = self._table.dates.reading
         if self._table.options.occurred_at is not None or (used and used.is_chosen):
             return
         if self._table.heading_for("occurred_at") or self._departures.are_placed:
             return
         columns = open_columns(self._table)
-        readings = [each for column in columns for each in readings_of(column)]
+        readings = [each for column in columns for each in readings_of(self._table, column)]
         if not any(self._is_rival(each, used) and self._differs(each) for each in readings):
             return
         ignored = {column.label: IGNORE for column in columns}
@@ -226,11 +228,11 @@ class MovementCheck:
             return reading.choice != used.choice
         if used.meaning is DateMeaning.EARLIEST:
             return True  # The other date may be earlier still.
-        return meaning_of(reading.column) is DateMeaning.EVENT
+        return meaning_of(self._table, reading.column) is DateMeaning.EVENT
 
     def _differs(self, rival: Reading) -> bool:
         """Return whether only one of two readings lets a row's goods move before their count."""
-        by_line = {line: rival.span_of(cell) for line, cell in rival.column.cells()}
+        by_line = {line: rival.span_of(cell) for line, cell in cells_of(self._table, rival.column)}
         unknown = Span(OPEN, OPEN)
         others = self._rows(lambda row: by_line.get(row.line) or unknown)
         for (row, span), (_, other) in zip(self._rows(), others, strict=True):
@@ -378,7 +380,7 @@ class MovementCheck:
 
     def _exact_dates(self, span: Span) -> list[Answer]:
         """Offer a column that has so far only been the earliest possible date."""
-        reading: Reading | None = self._table.reading
+        reading: Reading | None = self._table.dates.reading
         if reading is None or reading.meaning is DateMeaning.EVENT or not span.is_of_a_day:
             return []
         return answers_for(reading.column.label, [reading.choice.order])

@@ -115,7 +115,7 @@ class EarlierLists:
             raise InvalidRequest(
                 Message(
                     "the stock list was loaded at {time}, so its figures cannot be of a later time",
-                    time=self._table.spans.shown(overwrite.time_us),
+                    time=self._table.dates.spans.shown(overwrite.time_us),
                 )
             )
         return time_us
@@ -146,7 +146,7 @@ class EarlierLists:
             raise asking(*map(self._question, lists.values()))
 
     def _question(self, overwrite: _Overwrite) -> Question:
-        time = self._table.spans.shown(overwrite.time_us)
+        time = self._table.dates.spans.shown(overwrite.time_us)
         text = Message(
             "the stock of {sku!r} was overwritten at {time} with a figure that has no time, and "
             "may already include goods in this file",
