@@ -20,9 +20,10 @@ from zipfile import BadZipFile, ZipFile
 
 from distinv._util.messages import Message, text_of
 from distinv.errors import InvalidRequest
-from distinv.files.parsing.marked_cells import ERRORS, Merged, UnreadableCell, long_number
+from distinv.files.parsing.marked_cells import ERRORS, Merged
 from distinv.files.parsing.sheet_marks.marks import Marks
 from distinv.files.parsing.sheet_marks.reader import marks_reader
+from distinv.files.parsing.sheet_marks.unreadable_cells import UnreadableCell, long_number
 
 UNPACKED_BYTES_MAX = 1 << 30
 """Maximum unpacked size of a workbook. This is about three times the largest possible export."""

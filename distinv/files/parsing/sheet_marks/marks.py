@@ -8,7 +8,7 @@ from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from distinv.files.parsing.marked_cells import UnreadableCell, error_cell
+from distinv.files.parsing.sheet_marks.unreadable_cells import UnreadableCell, error_cell
 
 _ERROR_CODES = {0: "#NULL!", 7: "#DIV/0!", 15: "#VALUE!", 23: "#REF!", 29: "#NAME?", 36: "#NUM!"}
 _ZERO_PADDED = re.compile(r"(0{2,30})(;.*)?")

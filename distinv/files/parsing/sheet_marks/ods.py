@@ -7,9 +7,13 @@ import re
 from collections import defaultdict
 from itertools import product
 
-from distinv.files.parsing.marked_cells import UNSAVED_FORMULA, UnreadableCell, error_cell
 from distinv.files.parsing.sheet_marks.marks import Marks, MergedArea
 from distinv.files.parsing.sheet_marks.markup import Attributes, parse
+from distinv.files.parsing.sheet_marks.unreadable_cells import (
+    UNSAVED_FORMULA,
+    UnreadableCell,
+    error_cell,
+)
 
 _SIGNS = (
     rb'formula="[^"]*+"(?! office:value-type)',

@@ -6,9 +6,9 @@ Calamine, which reads the values, does not report these. Rows and columns count 
 import re
 from collections.abc import Mapping
 
-from distinv.files.parsing.marked_cells import UNSAVED_FORMULA, error_cell
 from distinv.files.parsing.sheet_marks.marks import Marks, MergedArea, digits_by_style
 from distinv.files.parsing.sheet_marks.markup import Attributes, elements, local_name, parse
+from distinv.files.parsing.sheet_marks.unreadable_cells import UNSAVED_FORMULA, error_cell
 
 _TRUE = ("1", "true")
 _MERGED = re.compile(rb"""mergeCell\s++ref=["']([$\w]++):([$\w]++)""")
