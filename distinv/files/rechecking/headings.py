@@ -16,7 +16,7 @@ from distinv.files.reading.table import Table
 from distinv.files.suggesting.columns import find_columns, system_of
 from distinv.files.suggesting.heading_row import is_unsplit
 from distinv.files.suggesting.headings import GROUPS, matches
-from distinv.files.suggesting.missing_columns import AS_UNNUMBERED_SALES
+from distinv.files.suggesting.missing_columns import AS_UNNUMBERED_SALES, Candidate, could_fill
 from distinv.files.suggesting.topics import mentions, names_price, subject_of
 from distinv.files.words import heading_of
 from distinv.layout import IGNORE
@@ -128,6 +128,7 @@ def _ask_about_missing(label: str, new: Sequence[str], table: Table) -> Question
     answers = [
         answer(Message("use {label!r:.60}", label=other), columns={label: "", other: role})
         for other in new
+        if could_fill(role, Candidate(other))
     ]
     if role not in table.wanted.needed:
         answers.append(do_without(label, table))

@@ -79,7 +79,7 @@ def ask_if_location(column: ColumnSummary, file: FileSummary) -> Question | None
 def ask_if_unknown_location(column: ColumnSummary, file: FileSummary) -> Question | None:
     """Ask about any other column that may name locations, or hold the stock of one."""
     is_unknown = topic_of(column.label) not in ("other", "money")
-    if column.columns.by_location and column.may_hold_quantities and is_unknown:
+    if column.columns.by_location and column.could_be_quantity(file) and is_unknown:
         is_total = matches("on_hand", column.label)
         return None if is_total else ask_per_location([column], file)
     if file.has_locations or column.heading_for("location") or column.subject == "town":

@@ -53,11 +53,11 @@ def ask_if_second_quantity(column: ColumnSummary, file: FileSummary) -> Question
 def ask_if_other_numbers(column: ColumnSummary, file: FileSummary) -> Question | None:
     """Ask about any other column of numbers that could be the quantity."""
     label = column.label
-    if not column.quantity_heading or not column.may_hold_quantities or not column.differing_rows:
+    if not column.quantity_heading or not column.differing_rows:
         return None
     if column.subject and not any(column.numbers):  # This is like a `Damaged` without damage.
         return None
-    if mentions(label, "topic_price", "topic_money") or matches("reorder_point", label):
+    if not column.could_be_quantity(file) or matches("reorder_point", label):
         return None
     if _is_known_to_differ(column, file):
         return None

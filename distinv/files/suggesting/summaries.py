@@ -8,6 +8,7 @@ from distinv._util.messages import Message
 from distinv.files.questions import answer
 from distinv.files.reading.cell_formats import is_blank, number_of
 from distinv.files.reading.columns import Columns, Wanted, ignore
+from distinv.files.suggesting.missing_columns import Candidate, could_fill
 from distinv.files.suggesting.topics import Subject, mentions
 from distinv.files.words import FRACTIONAL_UNITS, PIECES, flag_of
 from distinv.model import Question
@@ -24,6 +25,11 @@ def quantity_of(text: str) -> float | None:
     """Return the number in a cell such as `10` or `10 pcs`, or else None."""
     number, _, unit = text.rpartition(" ")
     return number_of(number if unit.casefold() in _UNITS else text)
+
+
+def _is_far(number: float, quantity: float) -> bool:
+    """Return whether they differ by more than a factor of two. Any count may stand beside a 0."""
+    return quantity > 0 and not quantity / 2 <= number <= quantity * 2
 
 
 @define
@@ -127,6 +133,13 @@ class ColumnSummary:
     def is_from_system(self) -> bool:
         """Whether the file is the export of a known shop system."""
         return self.columns.system is not None
+
+    def could_be_quantity(self, file: FileSummary) -> bool:
+        """Return whether an answer may propose this column in place of the quantity in use."""
+        rows = self.first_numbers.keys() & file.first_quantities.keys()
+        far = [row for row in rows if _is_far(self.first_numbers[row], file.first_quantities[row])]
+        column = Candidate(self.label, is_far_from_quantity=2 * len(far) > len(rows))
+        return self.may_hold_quantities and could_fill(file.wanted.amount, column)
 
     def has_gaps(self, file: FileSummary) -> bool:
         """Return whether one of the first rows has a quantity, but no number in this column."""
