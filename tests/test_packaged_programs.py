@@ -10,8 +10,8 @@ from types import SimpleNamespace
 import pytest
 
 from distinv import ConfigError
-from distinv.files.parsing import workbook
-from distinv.files.suggesting import systems
+from distinv.files.formats import workbook
+from distinv.files.reading.rows import systems
 
 
 def test_pyinstaller_hook_collects_data_plugins_and_shared_logs(monkeypatch):

@@ -19,7 +19,7 @@ from distinv.cli import times
 from distinv.cli.main import main
 from distinv.cli.serving.stopping import stop_signals
 from distinv.errors import ConfigError
-from distinv.files.export.writing import replacing
+from distinv.files.formats.writing import replacing
 from distinv.runtime.data_dir.keyring_file import _KeyringFile
 from distinv.runtime.maintenance.recovery import recover
 from distinv.testing.processes import ServerProcesses
@@ -37,7 +37,7 @@ GUARDED = {
     "_util/permissions.py": {"os.chown"},
     "cli/cluster/keys.py": {"os.fchmod"},
     "cli/serving/stopping.py": {"open_signal_receiver"},
-    "files/parsing/workbook.py": {"signal.SIGXCPU"},
+    "files/formats/workbook.py": {"signal.SIGXCPU"},
     "inventory/database/wal_guard.py": {"import fcntl"},
     "runtime/maintenance/ownership.py": {"os.chown", "os.fchown", "os.fchmod"},
     "testing/conformance/storage_fixtures.py": {"os.fork", "os.kill", "signal.SIGKILL"},

@@ -1,4 +1,4 @@
-"""Find the words of `suggesting/words.toml` in headings and cells."""
+"""Find the words of `words.toml` in headings and cells."""
 
 import re
 import tomllib
@@ -82,7 +82,7 @@ class Words:
 @cache
 def vocabulary() -> dict[str, dict[str, str]]:
     """Return the content of the data file: the words of each meaning, by language."""
-    return tomllib.loads(files(__package__).joinpath("suggesting/words.toml").read_text("utf-8"))
+    return tomllib.loads(files(__package__).joinpath("words.toml").read_text("utf-8"))
 
 
 @cache

@@ -16,7 +16,7 @@ from distinv._util import clock as machine
 from distinv.client import backend, client, follower_pages, lending, live, watch_start
 from distinv.client import driver as client_driver
 from distinv.config import SECOND
-from distinv.files.booking import pacing
+from distinv.files.booking.jobs import pacing
 from distinv.runtime import driver, startup, workers
 from distinv.runtime.maintenance import download
 from distinv.testing.virtual_loop import jumping_loop

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 from distinv.api.history.commands import PastCommand, PastEffect
 from distinv.api.till_references import is_of_till
-from distinv.files.booking.marks import sender_of
+from distinv.files.booking.history.marks import sender_of
 from distinv.inventory.protocol.checkout_references import CHECKOUT_PREFIX
 from distinv.inventory.protocol.kinds import RESERVING, Kind
 from distinv.inventory.protocol.level_key import LevelKey

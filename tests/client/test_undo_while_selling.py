@@ -8,7 +8,7 @@ import anyio
 import pytest
 
 from distinv import InsufficientStock, InventoryClient
-from distinv.files.booking import undo
+from distinv.files.booking.undo import undo
 from distinv.testing import MemoryCluster
 
 pytestmark = pytest.mark.anyio

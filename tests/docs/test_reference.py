@@ -11,7 +11,7 @@ from documents import DOCS, documented_blocks, table
 
 import distinv
 from distinv import errors
-from distinv.files.reading.import_rows import FILE_KINDS, kind_of
+from distinv.files.reading.rows.import_rows import FILE_KINDS, kind_of
 from distinv.inventory.database import schema
 from distinv.inventory.protocol import commands, queries
 from distinv.plugins import hookspecs

@@ -5,7 +5,7 @@ import pickle
 import pytest
 
 from distinv import ImportRejected, InventoryStore, Refused, to_json
-from distinv.files.booking.batches import BatchImport
+from distinv.files.booking.jobs.batches import BatchImport
 from distinv.http_errors import problem_of
 
 

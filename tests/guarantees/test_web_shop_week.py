@@ -17,7 +17,7 @@ from week.web_shop import (
 )
 
 from distinv import Answer, AnswerNeeded, InventoryStore, Question, calls
-from distinv.files.timing.spans import answered_span
+from distinv.files.reading.rows.spans import answered_span
 
 pytestmark = pytest.mark.slow
 

@@ -1,8 +1,8 @@
 """Lists of effect kinds that cannot be derived from the declarations must stay complete."""
 
 from distinv import InventoryStore
-from distinv.files.booking.marks import _IMPORTED
-from distinv.files.reading.import_rows import FILE_KINDS, ImportRow, kind_of
+from distinv.files.booking.history.marks import _IMPORTED
+from distinv.files.reading.rows.import_rows import FILE_KINDS, ImportRow, kind_of
 from distinv.inventory.protocol.commands import NO_METADATA, OPERATION_SINCE, Kind, PutItem
 from distinv.inventory.protocol.history import LATE_KINDS, NON_MOVING_KINDS, SIDE_EFFECTS, SIGNALS
 from distinv.inventory.protocol.kinds import MOVEMENTS, Role

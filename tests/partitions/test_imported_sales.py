@@ -8,8 +8,8 @@ from partitioned_shop import A, B, stocked
 from distinv import AnswerNeeded
 from distinv.api.backend import backend_of
 from distinv.config import KEYS_KEPT_LEAST_US
-from distinv.files.booking.batches import BatchImport
-from distinv.files.documents import attempts, deliveries
+from distinv.files.booking.documents import attempts, deliveries
+from distinv.files.booking.jobs.batches import BatchImport
 
 pytestmark = [
     pytest.mark.anyio,

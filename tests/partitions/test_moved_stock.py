@@ -238,7 +238,7 @@ async def test_ownership_does_not_depend_on_what_has_been_written() -> None:
 
 @pytest.mark.slow
 async def test_older_client_can_merge(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("distinv.files.booking.batches.suspend_ownership", AsyncMock())
+    monkeypatch.setattr("distinv.files.booking.jobs.batches.suspend_ownership", AsyncMock())
     path = tmp_path / "items.csv"
     async with stocked() as (shop, _):
         with InventoryStore(":memory:") as merged:

@@ -2,8 +2,8 @@
 
 import pytest
 
-from distinv.files.orders import shipping, stages
-from distinv.files.orders.verdicts import Status
+from distinv.files.booking.orders import shipping, stages
+from distinv.files.booking.orders.verdicts import Status
 
 
 @pytest.fixture

@@ -9,7 +9,7 @@ from distinv.api.backend import backend_of
 from distinv.api.blocking import run_now
 from distinv.api.history.reading import commands_after
 from distinv.api.till_references import reference_of
-from distinv.files.booking.marks import ORDER_KEY
+from distinv.files.booking.history.marks import ORDER_KEY
 from distinv.inventory.protocol.history import KIND_NAMES, Kind
 from distinv.undoing.orders import OrderHistory
 

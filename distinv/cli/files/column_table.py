@@ -1,8 +1,8 @@
 """The columns of a file and their roles, as the dialog of `distinv import` shows them."""
 
 from distinv.cli.output import print_table, say
-from distinv.files.reviewing.comparing import DESCRIPTIVE_ROLES
-from distinv.files.reviewing.review import LayoutReview
+from distinv.files.reading.saved.comparing import DESCRIPTIVE_ROLES
+from distinv.files.reading.saved.review import LayoutReview
 from distinv.files.role_names import role_name
 
 ROLE_MEANINGS = {

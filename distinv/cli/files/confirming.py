@@ -11,11 +11,11 @@ from distinv.cli.files.column_table import ColumnTable
 from distinv.cli.files.report import show_preview
 from distinv.cli.output import say
 from distinv.errors import AnswerNeeded, InvalidRequest
-from distinv.files.documents.rules import REPEATED_FILE, named_source
+from distinv.files.booking.counts.figures import typed_answer
+from distinv.files.booking.counts.overwrites import FIGURES_TIME
+from distinv.files.booking.documents.rules import REPEATED_FILE, named_source
 from distinv.files.questions import QUESTIONS_SHOWN, answer
-from distinv.files.reviewing.review import LayoutReview
-from distinv.files.timing.figures import typed_answer
-from distinv.files.timing.overwrites import FIGURES_TIME
+from distinv.files.reading.saved.review import LayoutReview
 from distinv.import_report import ImportReport
 from distinv.model import Answer, Question
 

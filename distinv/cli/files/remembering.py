@@ -20,13 +20,13 @@ from distinv.cli.migrations.remembered import (
     unrecorded_roles,
 )
 from distinv.errors import InvalidRequest
-from distinv.files.parsing.encodings import is_valid
-from distinv.files.parsing.workbook import sheets
+from distinv.files.formats.cell_formats import folded
+from distinv.files.formats.encodings import is_valid
+from distinv.files.formats.workbook import sheets
 from distinv.files.questions import asking
-from distinv.files.reading.cell_formats import folded
-from distinv.files.reading.import_rows import ImportKind
-from distinv.files.reviewing.comparing import carried_over, lost_columns, roles_in
-from distinv.files.reviewing.review import combined, draft_of
+from distinv.files.reading.rows.import_rows import ImportKind
+from distinv.files.reading.saved.comparing import carried_over, lost_columns, roles_in
+from distinv.files.reading.saved.review import combined, draft_of
 from distinv.layout import IGNORE, Layout
 from distinv.model import Question
 
@@ -154,7 +154,7 @@ class NextFile:
 
         Release 0.4 did not record that. Its roles count as given if no guess could explain them.
         """
-        from distinv.files.suggesting.draft import roles_by_heading
+        from distinv.files.reading.layouts.draft import roles_by_heading
 
         by_heading = roles_by_heading(list(layout.columns), layout.kind, self.locations)
         mapped = roles_in(layout, load_old_mappings(self.remembered.name).get("columns", {}))

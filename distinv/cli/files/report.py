@@ -19,7 +19,7 @@ _NAMES_SHOWN = 5
 
 def show_preview(preview: ImportReport, earlier: ImportReport | None) -> None:
     """Print the parts of a dry run that differ from the `earlier` one, which is on the screen."""
-    from distinv.files.reviewing.review import notes_without
+    from distinv.files.reading.saved.review import notes_without
 
     def has_changed(*fields: str) -> bool:
         return any(getattr(preview, name) != getattr(earlier, name, None) for name in fields)

@@ -5,7 +5,7 @@ again, perhaps on another machine. Nothing may then be booked twice, yet the imp
 record of its own. Instead, it gives its commands predictable idempotency keys and notes, and later
 finds out from the inventory what was done. `files.import_export` calls the steps in turn, and is
 the best place to start reading. Files of orders share the first steps and the undo, but are booked
-by `files.orders`.
+by `files.booking.orders`.
 
 For example, a delivery file has 600 lines of 1 mug each, and is imported with the id "march".
 
@@ -14,7 +14,7 @@ For example, a delivery file has 600 lines of 1 mug each, and is imported with t
    "march:1" and 100 under "march:2". Both commands have the note "import march", which `marks`
    writes and recognizes. The stock goes from 0 to 600. A second run sends the same keys, so the
    inventory books nothing. This holds as long as it remembers the keys. `earlier_batches` compares
-   a batch that differs from the first run's. For other files, see `files.documents`.
+   a batch that differs from the first run's. For other files, see `files.booking.documents`.
 3. The shop sells 50 mugs, and then calls `undo_import("march")`, which `undo` carries out.
    `import_history` finds both batches in the history, and records them in an `import_run.Run`.
    `undo_levels` plans to reverse 500 and 50, as only 550 are left. The report lists the other 50.

@@ -8,7 +8,7 @@ from distinv.api.history.commands import PastCommand
 from distinv.api.history.movements import LedgerMovement
 from distinv.api.history.names import CORRECTION, Kind
 from distinv.api.history.originals import Originals
-from distinv.files.booking.marks import sender_of
+from distinv.files.booking.history.marks import sender_of
 from distinv.inventory.protocol.causes import RECEIVED, SOLD
 
 

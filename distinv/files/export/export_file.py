@@ -11,7 +11,9 @@ from distinv._util.messages import FOR_EXCEL, Message
 from distinv.api.json_values import plain
 from distinv.api.periods import describe_period
 from distinv.errors import InvalidRequest, StorageError
-from distinv.files.export.writing import (
+from distinv.files.formats.cells import check_separator
+from distinv.files.formats.workbook_loader import EXACT_IN_A_CELL
+from distinv.files.formats.writing import (
     Numeral,
     first_altered,
     replacing,
@@ -20,8 +22,6 @@ from distinv.files.export.writing import (
     wrapped_formulas,
     write_rows,
 )
-from distinv.files.parsing.cells import check_separator
-from distinv.files.parsing.workbook_loader import EXACT_IN_A_CELL
 from distinv.model import ExportReport, Period
 
 _BATCH_ROWS = 500

@@ -15,7 +15,7 @@ from distinv.errors import InvalidRequest
 from distinv.files.export.export_file import ExportFile
 from distinv.files.export.exporting import ConsistentExport
 from distinv.files.export.report import StockReport
-from distinv.files.parsing.export_columns import COLUMNS
+from distinv.files.formats.export_columns import COLUMNS
 from distinv.model import ExportReport
 
 

@@ -14,7 +14,7 @@ from distinv.api import calls
 from distinv.api.backend import backend_of
 from distinv.api.history.counts import latest_counts
 from distinv.errors import ReservationClosed, StaleVersion
-from distinv.files.orders.backorders import WaitingOrder, changing, waiting_orders
+from distinv.files.booking.history.backorders import WaitingOrder, changing, waiting_orders
 from distinv.inventory.protocol.commands import Metadata, Operation
 from distinv.model import Count, datetime_of
 from distinv.web.page.visit import Visit

@@ -3,8 +3,8 @@
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
-from distinv.files.timing.moved import LEFT_BEFORE_COUNT, ticked_answer
-from distinv.files.timing.spans import ORDER_OF
+from distinv.files.booking.counts.moved import LEFT_BEFORE_COUNT, ticked_answer
+from distinv.files.reading.rows.spans import ORDER_OF
 from distinv.model import Answer, Question
 
 _FIELD = "answer-orders"

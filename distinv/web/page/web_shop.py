@@ -12,8 +12,8 @@ from starlette.responses import Response
 
 from distinv._util.messages import text_of
 from distinv.errors import InvalidRequest, Unavailable
-from distinv.files.web_shops.comparison import Comparison, Effect
-from distinv.files.web_shops.shop_export import ShopExport
+from distinv.files.export.web_shops.comparison import Comparison, Effect
+from distinv.files.export.web_shops.shop_export import ShopExport
 from distinv.web.bodies import FILE_BYTES_MAX
 from distinv.web.guards import ConcurrencyLimit
 from distinv.web.page.language import FormError

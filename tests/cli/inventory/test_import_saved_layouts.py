@@ -8,8 +8,8 @@ import pytest
 from distinv import InventoryStore, Layout
 from distinv.cli.files import confirming, import_run
 from distinv.cli.files.column_table import ROLE_MEANINGS
-from distinv.files.parsing import workbook
-from distinv.files.reading.import_rows import FILE_KINDS
+from distinv.files.formats import workbook
+from distinv.files.reading.rows.import_rows import FILE_KINDS
 
 pytestmark = pytest.mark.usefixtures("current_files")
 

@@ -13,7 +13,7 @@ from support.files.reports import report_of
 from distinv import InsufficientStock, InventoryStore, calls
 from distinv.api.backend import WINDOW, backend_of
 from distinv.api.blocking import run_now
-from distinv.files.orders import sending
+from distinv.files.booking.orders import sending
 
 ORDERS = 250
 

@@ -7,7 +7,7 @@ from support.inventory.archiving import archive_up_to
 from support.overwrites import send_overwrite
 
 from distinv.api.history import later_movements
-from distinv.files.booking import batching
+from distinv.files.booking.jobs import batching
 
 
 @pytest.fixture

@@ -9,8 +9,8 @@ from support.overwrites import overwrite_call, send_overwrite
 
 from distinv import AnswerNeeded, calls
 from distinv.api.backend import backend_of
-from distinv.files.reviewing.review import confirmed
-from distinv.files.timing import overwrites
+from distinv.files.booking.counts import overwrites
+from distinv.files.reading.saved.review import confirmed
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("paid_at_till")]
 

@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from distinv import TRANSIT, AnswerNeeded, InvalidRequest, InventoryStore
-from distinv.files.booking import batching
+from distinv.files.booking.jobs import batching
 
 
 @pytest.fixture

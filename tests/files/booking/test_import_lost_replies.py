@@ -8,7 +8,7 @@ from support.files.text_imports import TextImporter
 
 from distinv import OutcomeUnknown
 from distinv.api.backend import backend_of
-from distinv.files.booking import batching
+from distinv.files.booking.jobs import batching
 
 
 @pytest.mark.parametrize("earlier", [0, 1, 2])

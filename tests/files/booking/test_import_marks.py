@@ -11,8 +11,8 @@ from support.files.reports import report_of
 from support.overwrites import send_overwrite
 
 from distinv import ImportReport, calls
-from distinv.files.booking.marks import DocumentMark, ImportMark, read_mark
-from distinv.files.orders.ledger import order_key
+from distinv.files.booking.history.marks import DocumentMark, ImportMark, read_mark
+from distinv.files.booking.orders.ledger import order_key
 
 pytestmark = pytest.mark.usefixtures("current_files", "paid_at_till")
 

@@ -4,7 +4,7 @@ import pytest
 
 from distinv import InventoryStore, Unavailable
 from distinv.api.backend import backend_of
-from distinv.files.booking import batching, pacing
+from distinv.files.booking.jobs import batching, pacing
 
 SKUS = "ABCDEFGHIJKL"
 

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from distinv import AnswerNeeded, ImportReport, InventoryStore
-from distinv.files.booking import batching
+from distinv.files.booking.jobs import batching
 
 DAY_US = 24 * 3_600 * 1_000_000
 START_US = 1_798_804_800_000_000  # Noon on 1 January 2027.

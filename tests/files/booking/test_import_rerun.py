@@ -10,7 +10,7 @@ from support.files.reports import report_of
 from support.files.text_imports import TextImporter
 
 from distinv.errors import InvalidRequest
-from distinv.files.booking import batching
+from distinv.files.booking.jobs import batching
 
 pytestmark = pytest.mark.usefixtures("current_files")
 

@@ -8,7 +8,7 @@ import pytest
 from support.sweeps import sweep
 
 from distinv import AnswerNeeded, InventoryStore, Layout
-from distinv.files.suggesting.topics import subject_of
+from distinv.files.reading.layouts.topics import subject_of
 from distinv.files.words import vocabulary, words_for
 
 pytestmark = pytest.mark.usefixtures("current_files", "paid_at_till")

@@ -5,7 +5,7 @@ from support.dated_shop import DatedShop, hour
 from support.files.text_imports import TextImporter
 
 from distinv import AnswerNeeded, Line
-from distinv.files.booking.batching import BATCH_ROWS
+from distinv.files.booking.jobs.batching import BATCH_ROWS
 
 pytestmark = pytest.mark.usefixtures("current_files", "paid_at_till")
 

@@ -9,7 +9,7 @@ from support.dated_shop import DatedShop, hour
 from support.overwrites import send_overwrite
 
 from distinv import AnswerNeeded, InvalidRequest, Layout, calls
-from distinv.files.timing.checks import RECOUNT
+from distinv.files.booking.time_checks import RECOUNT
 
 DELIVERY = "sku,quantity\nMUG,5\n"
 LIST = "sku,on_hand\nMUG,20\n"

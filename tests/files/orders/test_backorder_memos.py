@@ -4,7 +4,7 @@ from distinv import calls
 from distinv.api.backend import backend_of
 from distinv.api.blocking import run_now
 from distinv.api.memos import set_memo
-from distinv.files.orders.backorders import WaitingMemo, waiting_orders
+from distinv.files.booking.history.backorders import WaitingMemo, waiting_orders
 
 MEMO = WaitingMemo(source="shop", import_id="first", seen_us=5, is_subtracted_in_shop=True)
 

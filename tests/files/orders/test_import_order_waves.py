@@ -5,7 +5,7 @@ from random import Random
 import pytest
 
 from distinv import InventoryStore
-from distinv.files.orders import booking
+from distinv.files.booking.orders import booking
 
 
 def import_with_little_stock(folder, seed):

@@ -5,7 +5,7 @@ import pytest
 from distinv import new_key
 from distinv.api.backend import backend_of
 from distinv.credentials import make_claims
-from distinv.files.orders.backorders import waiting_orders
+from distinv.files.booking.history.backorders import waiting_orders
 from distinv.testing import MemoryCluster
 from distinv.wire.keyring import make_credential
 

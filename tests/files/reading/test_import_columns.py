@@ -11,8 +11,8 @@ from support.files.reports import report_of
 from support.prepared_stores import prepared
 
 from distinv import AnswerNeeded, InventoryStore, Question
-from distinv.files.suggesting.evidence import CHUNK_ROWS
-from distinv.files.suggesting.systems import systems
+from distinv.files.reading.layouts.evidence import CHUNK_ROWS
+from distinv.files.reading.rows.systems import systems
 
 pytestmark = pytest.mark.usefixtures("current_files", "paid_at_till")
 

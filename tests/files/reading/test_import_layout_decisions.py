@@ -10,7 +10,7 @@ from attrs import evolve
 from support.files.reports import report_of
 
 from distinv import AnswerNeeded, ImportReport, InvalidRequest, InventoryStore, Layout
-from distinv.files.parsing import workbook
+from distinv.files.formats import workbook
 
 pytestmark = pytest.mark.usefixtures("current_files", "paid_at_till")
 

@@ -13,7 +13,7 @@ from attrs import define
 from support.sweeps import sweep
 
 from distinv import InvalidRequest, InventoryStore, Layout
-from distinv.files.parsing import workbook
+from distinv.files.formats import workbook
 
 pytestmark = pytest.mark.usefixtures("current_files", "paid_at_till")
 

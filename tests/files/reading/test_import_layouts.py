@@ -11,7 +11,7 @@ from attrs import evolve
 from support.files.text_imports import TextImporter
 
 from distinv import AnswerNeeded, ImportReport, InvalidRequest, InventoryStore, Layout, SkipRule
-from distinv.files.suggesting.draft import draft
+from distinv.files.reading.layouts.draft import draft
 
 pytestmark = pytest.mark.usefixtures("current_files")
 

@@ -8,7 +8,7 @@ import xlsxwriter
 from support.files.reports import report_of
 
 from distinv import InventoryStore
-from distinv.files.parsing import workbook
+from distinv.files.formats import workbook
 from distinv.testing.fuzzing.inputs import workbooks
 
 TABLE = {(0, 0): "on_hand", (0, 1): "sku", (1, 0): "3", (1, 1): "CODE"}

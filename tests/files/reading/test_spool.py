@@ -5,8 +5,8 @@ from random import Random
 
 import pytest
 
-from distinv.files.reading.import_rows import ImportRow
-from distinv.files.reading.spool import Spool
+from distinv.files.booking.jobs.spool import Spool
+from distinv.files.reading.rows.import_rows import ImportRow
 
 
 @pytest.mark.parametrize("late_share", [0, 0.01, 0.9])

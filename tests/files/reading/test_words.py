@@ -11,12 +11,12 @@ from typing import get_args
 import pytest
 
 import distinv
-from distinv.files.suggesting.topics import Subject
+from distinv.files.reading.layouts.topics import Subject
 from distinv.files.words import MONTH_NAMES, Words, status_key, vocabulary, words_for
 from distinv.layout import Meaning
 
 PACKAGE = Path(distinv.__file__).parent
-WORDS_FILE = "files/suggesting/words.toml"
+WORDS_FILE = "files/words.toml"
 STATUSES = [f"status_{meaning}" for meaning in get_args(Meaning)]
 
 

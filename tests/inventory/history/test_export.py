@@ -11,7 +11,7 @@ from support.files.exports import without_time
 from support.inventory.inventory_kit import CheckedStore, intercept
 
 from distinv.errors import InvalidRequest, StorageError
-from distinv.files.export import writing
+from distinv.files.formats import writing
 from distinv.store.inventory_store import InventoryStore
 
 

@@ -13,7 +13,7 @@ from support.inventory.archiving import archive_up_to
 from support.inventory.inventory_kit import DAY_US, CheckedStore, intercept
 
 from distinv.errors import Unavailable
-from distinv.files.export import writing
+from distinv.files.formats import writing
 from distinv.inventory.protocol.queries import History
 
 POSIX = pytest.mark.skipif(sys.platform == "win32", reason="needs POSIX files")

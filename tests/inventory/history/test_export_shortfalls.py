@@ -8,7 +8,7 @@ from support.files.exports import without_time
 from support.inventory.archiving import archive_up_to
 
 from distinv import AnswerNeeded, InventoryStore
-from distinv.files.doubts import with_new_columns
+from distinv.files.reading.layouts.doubts import with_new_columns
 
 
 @pytest.fixture

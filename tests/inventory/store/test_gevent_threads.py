@@ -12,7 +12,7 @@ _PROGRAM = """
 from gevent import monkey
 import sys
 if sys.argv[1] == "late":
-    import distinv.store.inventory_store, distinv.files.parsing.workbook
+    import distinv.store.inventory_store, distinv.files.formats.workbook
 monkey.patch_all(thread=sys.argv[2] != "thread")
 
 import gevent, threading

@@ -2,7 +2,7 @@
 
 from distinv import calls
 from distinv.api.memos import set_memo
-from distinv.files.orders.backorders import WaitingMemo
+from distinv.files.booking.history.backorders import WaitingMemo
 
 
 def reserve_as_imported(client, reference, lines, location="main", seen_us=0):

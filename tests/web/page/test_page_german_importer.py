@@ -13,7 +13,7 @@ import distinv
 from distinv import AnswerNeeded, InvalidRequest, InventoryStore, SkipRule
 from distinv._util.messages import STOCK_ELSEWHERE, Message, text_of
 from distinv.files.plain_texts import keeping_messages
-from distinv.files.reading.import_rows import FILE_KINDS
+from distinv.files.reading.rows.import_rows import FILE_KINDS
 from distinv.inventory.protocol.rejections import Reason
 from distinv.web.page.language import LANGUAGES
 from distinv.web.page.visit import macros
@@ -23,7 +23,13 @@ PACKAGE = Path(distinv.__file__).parent
 IMPORTER = [*sorted((PACKAGE / "files").rglob("*.py")), PACKAGE / "layout.py"]
 ROLES = {role for kind in FILE_KINDS for role in kind.wanted.all}
 
-_WITHOUT_PAGE_TEXTS = {"text_options.py", "headings.py", "topics.py", "words.py", "spellings.py"}
+_WITHOUT_PAGE_TEXTS = {
+    "text_options.py",
+    "known_headings.py",
+    "topics.py",
+    "words.py",
+    "date_spellings.py",
+}
 _TAKES_NO_TEXT = re.compile(r"re\.\w+|LOGGER\.\w+|.*\.(split|execute\w*)|frozenset", re.DOTALL)
 """Matches the functions that take patterns, log messages, lists of words and SQL."""
 _NEVER_ON_THE_PAGE = re.compile(
@@ -81,7 +87,7 @@ def used_templates():
             given = {keyword.arg for keyword in call.keywords}
             assert None in given or given >= {name for name, *_ in fields_of(template)}, place
             templates.add(template)
-    systems = (PACKAGE / "files/suggesting/systems.toml").read_text("utf-8")
+    systems = (PACKAGE / "files/reading/rows/systems.toml").read_text("utf-8")
     templates.update(re.findall(r'(?:^name|\breason) = "(.+?)"', systems, re.MULTILINE))
     return templates | ROLES | {kind.name for kind in FILE_KINDS} | {SkipRule().reason}
 

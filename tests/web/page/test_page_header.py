@@ -12,7 +12,7 @@ from support.web.tab import Tab
 
 from distinv.credentials import make_claims
 from distinv.errors import OutcomeUnknown
-from distinv.files.booking import batches, batching
+from distinv.files.booking.jobs import batches, batching
 from distinv.testing import MemoryCluster, jumping_clock
 from distinv.wire.keyring import make_credential
 

@@ -7,7 +7,7 @@ from support.web.asgi_shop import running_page
 from support.web.tab import Tab
 
 from distinv.errors import OutcomeUnknown
-from distinv.files.booking import batches, batching
+from distinv.files.booking.jobs import batches, batching
 from distinv.testing import MemoryCluster, jumping_clock
 
 pytestmark = [pytest.mark.anyio, pytest.mark.slow]

@@ -17,7 +17,7 @@ from support.web.web_shops import (
     woo_row,
 )
 
-from distinv.files.web_shops import shop_export
+from distinv.files.export.web_shops import shop_export
 from distinv.testing import jumping_clock
 from distinv.web import bodies
 from distinv.web.page import web_shop

@@ -152,7 +152,7 @@ TARGETS = (
     Target(
         "workbooks",
         "xlsx, xlsb, xls and ods files to import",
-        ("files.parsing.workbook_loader.load_untrusted",),
+        ("files.formats.workbook_loader.load_untrusted",),
         lambda seed: Files(seed, as_workbooks=True),
         per_seed=50,
         cost=50,

@@ -1,0 +1,146 @@
+"""Ask "Did the count include these goods?" if a new count lies inside the span of a booked row.
+
+Such a row was booked at the end of its span, so the servers would add it to the count. If it moved
+before the count, two adjustments that cancel out carry its units to the other side.
+"""
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable
+from functools import partial
+from hashlib import sha256
+from typing import NamedTuple
+
+from distinv._util.messages import Message
+from distinv.api import calls
+from distinv.api.arguments import all_happened
+from distinv.api.backend import Backend
+from distinv.api.history.counts import latest_counts
+from distinv.api.history.latest import entries_at, latest_entries
+from distinv.files.booking.counts.moved import RECOUNTED_SKUS_SHOWN, listed
+from distinv.files.booking.history.booked_rows import BookedRow, rows_in
+from distinv.files.booking.report.reporting import can_report
+from distinv.files.questions import answer, asking
+from distinv.files.reading.rows.import_rows import ImportRow, key_of
+from distinv.files.reading.rows.spans import BELIEVED_US, PARTLY, answered_span, written_answer
+from distinv.files.reading.rows.table import Table
+from distinv.inventory.protocol.commands import Adjust, LineRow, Metadata
+from distinv.inventory.protocol.level_key import LevelKey
+from distinv.model import LedgerEntry, Question
+
+COUNT_INCLUDED = "count_included"
+"""The kind of the question."""
+_REFERENCE = "moved-before-count:"
+"""The start of the adjustments' reference. The name of the booked span follows."""
+_FEW_LEVELS = 20
+
+
+class _Part(NamedTuple):
+    """The rows of one booked span at one level."""
+
+    name: str
+    level: LevelKey
+    moved_us: int
+
+
+class BookedSpans:
+    """Call `ask` before the preview, and `rebook` before the first command."""
+
+    def __init__(self, backend: Backend, table: Table) -> None:
+        self._backend = backend
+        self._table = table
+        self._counted_us: dict[LevelKey, int] = {}
+        self._included: Counter[_Part] = Counter()
+
+    @property
+    def included_units(self) -> Counter[LevelKey]:
+        """The booked changes that the answers put before the counts."""
+        units: Counter[LevelKey] = Counter()
+        for part, change in self._included.items():
+            units[part.level] += change
+        return units
+
+    async def ask(self, rows: Iterable[ImportRow]) -> None:
+        """Raise AnswerNeeded for each booked span that contains a count, and has no answer."""
+        backend = self._backend
+        counted_us = await backend.run_blocking(partial(_count_times, rows))
+        for level, count in (await latest_counts(backend, sorted(counted_us))).items():
+            if count.time_us >= counted_us[level]:
+                del counted_us[level]  # This figure changes nothing.
+        self._counted_us = counted_us
+        if not counted_us:
+            return
+        entries = await self._later_entries()
+        rebooked = {(entry.reference, entry.sku, entry.location) for entry in entries}
+        unanswered: defaultdict[str, list[BookedRow]] = defaultdict(list)
+        for row in await rows_in(backend, entries):
+            since_us = row.mark.document.since_us
+            if since_us is None or not row.units:
+                continue
+            name = f"{row.mark.import_id}@{since_us}"
+            time_us = counted_us[row.level]
+            if (_REFERENCE + name, *row.level) in rebooked or not since_us < time_us < row.moved_us:
+                continue
+            answered = answered_span(self._table.dates.spans.answers.get(name, PARTLY))
+            if answered.end_us < time_us:
+                self._included[_Part(name, row.level, row.moved_us)] += row.units
+            elif answered.start_us < time_us:
+                unanswered[name].append(row)
+        if unanswered:
+            raise asking(*[self._question(name, rows) for name, rows in unanswered.items()])
+
+    async def _later_entries(self) -> list[LedgerEntry]:
+        counted_us = self._counted_us
+        if len(counted_us) > _FEW_LEVELS:
+            entries = []
+            for cluster in {self._backend.cluster_of(sku) for sku, _ in counted_us}:
+                entries += await latest_entries(cluster, min(counted_us.values()))
+            return [entry for entry in entries if (entry.sku, entry.location) in counted_us]
+        return await entries_at(self._backend, counted_us)
+
+    def _question(self, name: str, rows: list[BookedRow]) -> Question:
+        shown = self._table.dates.spans.shown
+        times_us = [self._counted_us[row.level] for row in rows]
+        text = Message(
+            "the goods that were imported at {booked} ({skus}) are booked as of {moved}, but may "
+            "have moved before this count of {time}. If they moved partly before it, count these "
+            "items again",
+            moved=shown(rows[0].moved_us),
+            booked=shown(rows[0].booked_us),
+            skus=listed(sorted({row.entry.sku for row in rows}), RECOUNTED_SKUS_SHOWN),
+            time=shown(min(times_us)),
+        )
+        before = written_answer(before_us=min(times_us))
+        after = written_answer(after_us=max(times_us))
+        answers = (
+            answer(
+                Message("book them before the count, which includes them"), moved={name: before}
+            ),
+            answer(Message("leave them after the count"), moved={name: after}),
+        )
+        return Question(COUNT_INCLUDED, name, text, answers)
+
+    async def rebook(self) -> None:
+        """Move the included units before their counts. This leaves the present stock as it is."""
+        backend = self._backend
+        for (name, level, moved_us), units in self._included.items():
+            if not units:
+                continue
+            sku, location = level
+            before_us = min(self._counted_us[level] - 1, backend.clock_us() - BELIEVED_US)
+            changes = [(units, before_us), (-units, moved_us)]
+            operations = []
+            for change, time_us in sorted(changes, reverse=True):  # The increase needs no stock.
+                about = Metadata("correction", _REFERENCE + name, occurred=time_us)
+                operations.append(Adjust((LineRow(sku, change),), location, about))
+            key = "rebook/" + sha256(repr((name, level)).encode()).hexdigest()[:32]
+            call = calls.together(all_happened(operations, can_report(backend)), key)
+            await backend.send(call, None)
+
+
+def is_rebooking(entry: LedgerEntry) -> bool:
+    """Return whether an adjustment only carries booked units to the other side of a count."""
+    return (entry.reference or "").startswith(_REFERENCE)
+
+
+def _count_times(rows: Iterable[ImportRow]) -> dict[LevelKey, int]:
+    return {key_of(row): time_us for row in rows if (time_us := row.about.occurred_at_us)}

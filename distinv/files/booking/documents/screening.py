@@ -1,0 +1,81 @@
+"""Set aside the unnumbered deliveries that no rule can match with a file.
+
+Every delivery is compared with all of the last two weeks, and hardly ever resembles one. Proving
+their senders and building their documents would take longer than the rest of a small import.
+"""
+
+from collections import defaultdict
+from collections.abc import Collection, Sequence
+from functools import partial
+from itertools import groupby
+
+from attrs import frozen
+
+from distinv.api.backend import Backend
+from distinv.api.history.latest import BriefEntry, full_entries
+from distinv.files.booking.documents.document import Document, Totals, added_up
+from distinv.files.booking.documents.rules import repeats_half
+from distinv.files.booking.history.booked_rows import undone_among
+from distinv.files.booking.history.marks import imported_kind, read_mark
+from distinv.inventory.protocol.kits import Kits
+from distinv.model import LedgerEntry
+
+
+@frozen(kw_only=True)
+class Screen:
+    """The facts about a file that decide which booked imports can matter to it."""
+
+    kind: str
+    documents: Sequence[Document]
+    locations: Collection[str]
+    kits: Kits
+    import_ids: Collection[str]
+    """The imports that matter whatever their rows, such as earlier ones of the same file."""
+
+    async def entries_in(self, backend: Backend, rows: Sequence[BriefEntry]) -> list[LedgerEntry]:
+        """Return the reversals, and the whole of each import that may matter."""
+        kept, overlapping = await backend.run_blocking(partial(self._sort, rows))
+        # What a reversal or an undo has left of an import may resemble the file.
+        if any(row.kind == "reverse" for row in rows):
+            kept |= overlapping
+        else:
+            kept |= await undone_among(backend, overlapping - kept)
+        return await backend.run_blocking(partial(_entries_of, rows, kept))
+
+    def _sort(self, rows: Sequence[BriefEntry]) -> tuple[set[str], set[str]]:
+        """Return the ids of the imports that may matter, and of those with a level of the file."""
+        kept = set(self.import_ids)
+        by_document: defaultdict[tuple[str, str], list[BriefEntry]] = defaultdict(list)
+        for note, alike in groupby(rows, lambda row: row.note):
+            mark = read_mark(note)
+            if mark.document.origin:
+                kept |= {mark.import_id, mark.document.origin}
+            by_document[mark.import_id, mark.document.key] += alike
+        changes = {change for new in self.documents for change in new.totals.items()}
+        slots = {slot for slot, _ in changes}
+        overlapping = set()
+        for (import_id, _), booked in by_document.items():
+            totals = self._totals_of(booked)
+            has_kits = any(row.sku in self.kits for row in booked)
+            is_overlapping = not slots.isdisjoint(totals)
+            may_resemble = is_overlapping and (len(totals) == 1 or repeats_half(changes, totals))
+            if has_kits or may_resemble:
+                kept.add(import_id)
+            elif is_overlapping:
+                overlapping.add(import_id)
+        return kept, overlapping
+
+    def _totals_of(self, rows: Sequence[BriefEntry]) -> Totals:
+        return added_up(
+            (((row.sku, row.location), ""), row.delta)
+            for row in rows
+            if imported_kind(row.kind, row.delta) == self.kind and row.location in self.locations
+        )
+
+
+def _entries_of(rows: Sequence[BriefEntry], import_ids: Collection[str]) -> list[LedgerEntry]:
+    kept: list[BriefEntry] = []
+    for (kind, note), alike in groupby(rows, lambda row: (row.kind, row.note)):
+        if kind == "reverse" or read_mark(note).import_id in import_ids:
+            kept += alike
+    return full_entries(kept)

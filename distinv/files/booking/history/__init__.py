@@ -1,0 +1,1 @@
+"""Find out what earlier imports have booked."""

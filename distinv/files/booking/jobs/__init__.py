@@ -1,0 +1,1 @@
+"""Take the rows of a file through the checks, and send them in batches."""

@@ -1,0 +1,677 @@
+"""State of an import of orders: turn the spooled rows into orders, and tally their outcomes.
+
+Each line gets a role. A `cancelled` or `returned` line is an ordered line that is no longer sold,
+whereas a `return` line reports goods coming back. `skip` and `void` lines are sales and returns
+that did not take place. The role None means that the user must explain a status.
+"""
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from functools import cached_property, lru_cache, partial
+from hashlib import sha256
+from itertools import batched, groupby
+
+from attrs import evolve
+from msgspec.structs import replace
+
+from distinv._util.messages import Message, text_of
+from distinv.api import query_builders
+from distinv.errors import (
+    InvalidLocation,
+    InvalidQuantity,
+    InvalidRequest,
+    PermissionDenied,
+    TooManyLines,
+    UnknownItem,
+    UnknownLocation,
+)
+from distinv.files.booking.documents.continued import continue_spans
+from distinv.files.booking.documents.sales import Sales, line_reference
+from distinv.files.booking.history.marks import DocumentMark
+from distinv.files.booking.history.quantities import by_sku
+from distinv.files.booking.history.reimport import id_after_undos
+from distinv.files.booking.jobs.first_pass import FirstPass
+from distinv.files.booking.jobs.importing import Import
+from distinv.files.booking.orders.commands import OrderCommands
+from distinv.files.booking.orders.daily_numbers import PlainReceipt, plain_receipts
+from distinv.files.booking.orders.first_pass import OrderPass
+from distinv.files.booking.orders.ledger import BookedOrders
+from distinv.files.booking.orders.order import (
+    ORDERED,
+    UNSOLD,
+    EmptiedLine,
+    FileOrder,
+    OrderPlan,
+    earliest_time,
+    sale_named,
+)
+from distinv.files.booking.orders.refunds import Refunds
+from distinv.files.booking.orders.repetitions import Repetitions
+from distinv.files.booking.orders.shipping import Shipping
+from distinv.files.booking.orders.unlisted import UnlistedItems
+from distinv.files.booking.orders.verdicts import Role, Verdict, doubt_about
+from distinv.files.booking.stock.kits import rows_of_parts
+from distinv.files.booking.stock.names import Problem, lacking_right
+from distinv.files.formats.cell_formats import is_total
+from distinv.files.questions import answer
+from distinv.files.reading.rows.import_rows import ImportRow, NothingToDo, key_of
+from distinv.files.words import TOTALS, status_key
+from distinv.import_report import ImportReport
+from distinv.inventory.protocol.level_key import LevelKey
+from distinv.inventory.protocol.rules import LIMITS, is_text
+from distinv.model import Count, Question, datetime_of
+
+_CHARGE = Message("with a total, a shipping charge or a fee")
+_STAYS_BACK = Message("orders whose goods have come back were not sold again")
+_PREFIX_CHARS = 100
+
+
+class OrderImport(Import):
+    """An import whose commands are identified by their order, and not by their place in a file."""
+
+    first_pass: OrderPass
+
+    def _first_pass(self) -> FirstPass:
+        """Check the prefix, and create a reader that groups the lines by order."""
+        self.prefix = self._table.options.order_prefix
+        if not is_text(self.prefix, _PREFIX_CHARS, 0):
+            raise InvalidRequest(
+                Message(
+                    "reference_prefix must be a string of at most {limit} characters",
+                    limit=_PREFIX_CHARS,
+                )
+            )
+        self._item_problems: Mapping[str, Problem] = {}
+        self._location_problems: Mapping[str, Problem] = {}
+        self._deleted_skus: set[str] = set()
+        self._deleted_locations: set[str] = set()
+        self._remaining: list[FileOrder] | None = None
+        """For unnumbered sales, the lines that no other file has booked."""
+        self._plain_receipts: Mapping[str, PlainReceipt] = {}
+        self._file_id = self._first_file_id()
+        today = datetime_of(self._backend.clock_us()).date()
+        first_pass = OrderPass(
+            self._table, self.kind, self.tally, self._spool, self._file_id, today
+        )
+        self.statuses = first_pass.statuses
+        return first_pass
+
+    def _first_file_id(self) -> str:
+        """Return a short id of the file. Unlike `import_id`, it stays the same after an undo."""
+        digest = self._table.digest
+        chosen_id = self._run.import_id
+        # Only an id that the user has chosen makes an equal file count as other sales. The live
+        # page's random id does not, and neither does `HASH~2`, which the file gets after an undo.
+        if not chosen_id or self._run.upload.is_id_random or chosen_id.partition("~")[0] == digest:
+            return digest
+        return sha256(chosen_id.encode()).hexdigest()[:16]
+
+    def validate(self, stocktake: Count | None) -> None:
+        """Check the names, and set up the parts that depend on the whole file."""
+        super().validate(stocktake)
+        self._names.check_ignored_branches()
+        self.ledger = BookedOrders(
+            self._backend, self.first_pass.references, has_locations=self.first_pass.has_locations
+        )
+        self.dating_lines: dict[str, list[int]] = {}
+        """For each order, the lines that sell nothing, but may have the date of its sale."""
+        self.shipping = Shipping(self.first_pass, self.ledger, self.import_id)
+        self._refunds = Refunds(self.first_pass, self.ledger, self.shipping)
+        self.unlisted = UnlistedItems(self.first_pass, self._names, self.ledger)
+        self.commands = OrderCommands(
+            self.import_id, self.kind, self.unlisted.skus_of, self.mark_of, self._run.happened
+        )
+
+    def _reject_names(self, items: Mapping[str, Problem], locations: Mapping[str, Problem]) -> None:
+        """Only remember the problems, until it is clear which orders need a command.
+
+        An order that was booked before may name an item that has been deleted since.
+        """
+        self._item_problems = items
+        self._location_problems = locations
+
+    def report(self, *, dry_run: bool) -> ImportReport:
+        """Return the report, including how each status was treated."""
+        report = super().report(dry_run=dry_run)
+        assert report.layout is not None
+        layout = evolve(
+            report.layout,
+            unnumbered_sales=self.first_pass.is_unnumbered or None,
+            unlisted_items=tuple(sorted(self.unlisted.chosen)),
+        )
+        return evolve(
+            report,
+            statuses=self.statuses.counts(),
+            waiting_changes=self.figures.waiting_changes(),
+            layout=layout,
+            notes=(*report.notes, *self.unlisted.notes()),
+            questions=(*report.questions, *self.unlisted.questions()),
+        )
+
+    # --- orders ---------------------------------------------------------------------------------
+
+    def references(self) -> set[str]:
+        """Return the references of the file's orders, and of the sales that they may return."""
+        found = self.first_pass
+        # A reference such as `17-R` implies the sale 17.
+        implied_sales = {sale_named(reference, "", self.prefix) for reference in found.references}
+        return {*found.references, *found.emptied, *found.sales, *implied_sales} - {""}
+
+    def all_rows(self) -> Iterator[ImportRow]:
+        """Yield the rows as they were read, including those without units."""
+        yield from rows_of_parts(self._spool, self._names.kits)
+        for rows in self.first_pass.emptied.values():
+            yield from rows_of_parts(rows, self._names.kits)
+
+    async def recognize(self) -> None:
+        """Compare unnumbered sales with those of other files. Raises AnswerNeeded.
+
+        Call this after `ledger` is loaded, and before `orders`.
+        """
+        if self.first_pass.daily_numbers:
+            self._plain_receipts = await plain_receipts(
+                self._backend, self.first_pass.daily_numbers
+            )
+            await self.ledger.load({each.reference for each in self._plain_receipts.values()})
+        if not self.first_pass.is_unnumbered:
+            return
+        backend = self._backend
+        orders = await backend.run_blocking(lambda: list(self._orders_in_file()))
+        valid = [order for order in orders if not self._has_wrong_name(order)]
+        rows = [row for order in valid for row in _changes_of(order)]
+        sales = await backend.run_blocking(
+            partial(Sales, backend, self._table, rows, self._names.kits)
+        )
+        if self._file_id != self._table.digest:  # A new id means further goods.
+            self.plan = await backend.run_blocking(sales.as_new)
+        else:
+            self._file_id = await sales.file_id(self._file_id)
+            is_whole = len(valid) == len(orders) and not self.tally.rejected
+            self.plan = await sales.plan(self._file_id, is_whole=is_whole)
+            if self._file_id != self._table.digest and not self._run.import_id:
+                self.import_id, _ = await id_after_undos(backend, self._file_id, "orders")
+        await sales.resume(self.plan, self._file_id)
+        continue_spans(self._table, self.plan)
+        self.tally.accept(self.plan.booked_lines(), replayed=True)
+        self._remaining = await backend.run_blocking(lambda: list(self._rest_of(orders)))
+        await self.ledger.load({order.reference for order in self._remaining} - self.references())
+
+    def _has_wrong_name(self, order: FileOrder) -> bool:
+        return any(map(self.is_misnamed, order.of("sold", "return")))
+
+    def is_misnamed(self, row: ImportRow) -> bool:
+        """Return whether a row's item or location cannot be booked, as after its deletion."""
+        return row.sku in self._item_problems or row.location in self._location_problems
+
+    def _rest_of(self, orders: Iterable[FileOrder]) -> Iterator[FileOrder]:
+        """Yield what remains to be booked of each line, under the file's final id."""
+        for order in orders:
+            line = int(order.reference.rpartition(":")[2])
+            rest = self.plan.rest_of(line)
+            if rest == []:
+                continue
+            if rest is not None:
+                order.rows = {}
+                for row in rest:
+                    role: Role = "sold" if row.quantity < 0 else "return"
+                    order.add(role, replace(row, quantity=abs(row.quantity)))
+            order.rename(line_reference(self.prefix, self._file_id, line))
+            yield order
+
+    def _id_of_documents(self) -> str:
+        return self._file_id if self.first_pass.is_unnumbered else ""
+
+    def orders(self) -> Iterator[FileOrder]:
+        """Yield the valid orders, and reject or ignore all other lines.
+
+        Call this only once, after `recognize`.
+        """
+        return self._orders_in_file() if self._remaining is None else iter(self._remaining)
+
+    def _orders_in_file(self) -> Iterator[FileOrder]:
+        self._settle_unreadable_lines()
+        for reference, rows in self._rows_by_order():
+            order = self._order_of(reference, rows)
+            # The order is rejected anyway, but checking its names reports all its errors at once.
+            if reference in self.tally.invalid_orders:
+                self._reject_wrong_names(order)
+                self.reject_order(order)
+                continue
+            self.unlisted.note_if_unrecorded(order)
+            if self._names.kits:
+                self._replace_kits(order)
+            receipt = self._plain_receipts.get(reference)
+            if receipt and not receipt.is_alone:
+                self._settle_merged_receipt(order, receipt)
+            elif order.rows or order.emptied:
+                if receipt:
+                    order.rename(receipt.reference)
+                    self.statuses.add_name(reference, receipt.reference)
+                self.shipping.place(order)
+                if reference in self.tally.invalid_orders:
+                    self._reject_wrong_names(order)
+                    self.reject_order(order)
+                else:
+                    yield order
+
+    def _settle_merged_receipt(self, order: FileOrder, receipt: PlainReceipt) -> None:
+        """Skip a receipt that is booked together with those of other days, and cannot change."""
+        if order.units("sold") == receipt.sold or self._table.options.changed_orders == "skip":
+            self.tally.accept(order.lines, replayed=True)
+            return
+        text = Message(
+            "receipt {reference!r} was booked with other lines, and together with other days; "
+            "book the change by hand",
+            reference=order.reference,
+        )
+        leave = answer(Message("leave such receipts as they are booked"), changed_orders="skip")
+        self.first_pass.ask(
+            order.reference, order.lines, Question("changed_order", "", text, (leave,))
+        )
+
+    def _replace_kits(self, order: FileOrder) -> None:
+        """Name the parts of kits, except for the units booked before an item became a kit."""
+        kits = self._names.kits
+        booked: Counter[str] = Counter()
+        for reference in order.reference, *order.sales_named():
+            balance = self.ledger.balance(reference)
+            booked |= by_sku(sum(balance.sales.values(), Counter())) | balance.back
+            booked |= by_sku(balance.reserved)
+        for role, rows in order.rows.items():
+            order.rows[role] = list(rows_of_parts(rows, kits, booked.copy()))
+        emptied = []
+        for line in order.emptied:
+            rows = [line.row] if booked[line.row.sku] else list(rows_of_parts([line.row], kits))
+            emptied += [EmptiedLine(line.role, row) for row in rows]
+        order.emptied = emptied
+
+    def _settle_unreadable_lines(self) -> None:
+        """Reject the lines that could not be parsed, unless they are charges or are not sold.
+
+        This waits until the whole file is read, because a later line can cancel the order.
+        """
+        for row, error in self.first_pass.unreadable:
+            verdict = self.statuses.judge(row)
+            self.statuses.uses[verdict] += 1
+            # A SKU such as "Shipping" means a fee, unless the catalog has an item of that name.
+            if verdict.role == "charge" or (self._is_charge(row) and not self._is_item(row)):
+                self.tally.ignore(row.line, _CHARGE)
+            elif verdict.role in ("skip", "cancelled", "returned", "void"):
+                self.tally.ignore(row.line, UNSOLD)
+            # `without` ignores the line if its item is unlisted, and then returns no rows.
+            elif self.unlisted.without(row.about.reference, [row]):
+                self.first_pass.reject(row, error)
+        self.first_pass.unreadable.clear()
+
+    def _rows_by_order(self) -> Iterator[tuple[str, list[ImportRow]]]:
+        """Yield each reference with its rows. An order without any may still cancel a sale."""
+        for reference, rows in groupby(self._spool, lambda row: row.about.reference):
+            yield reference, list(rows)
+        for reference in self.first_pass.emptied:
+            if reference not in self.first_pass.references:
+                yield reference, []
+
+    def _order_of(self, reference: str, rows: Sequence[ImportRow]) -> FileOrder:
+        """Build an order from its rows, and settle the lines that may describe the same units."""
+        order = FileOrder(reference, {}, self.prefix)
+        for row in self.first_pass.emptied.get(reference, ()):
+            order.emptied.append(EmptiedLine(self.statuses.judge(row).role, row))
+        verdicts = self._add_lines(order, rows)
+        self._refunds.ask(order)
+        has_equal_statuses = len({row.status for row in rows}) <= 1
+        if has_equal_statuses and order.is_plain_sale and not order.emptied:  # The usual case.
+            sold = order.rows["sold"]
+            if len(sold) < len(rows) or reference in self.first_pass.bare_lines:
+                self._date_by_other_lines(order, rows)
+            order.occurred_us = earliest_time(order.rows["sold"])
+            return order
+        if "cancelled" in order.roles:
+            order.cancelled_us = self.first_pass.cancelled_us.get(reference)
+            listed = [*order.of("cancelled"), *self.first_pass.emptied.get(reference, ())]
+            order.voided_lines = {row.line for row in listed if self.statuses.judge(row).is_voided}
+        repetitions = Repetitions(self.first_pass, order, verdicts)
+        # Only lines with different statuses can be a log, which lists one mug as both "paid" and
+        # "shipped".
+        if not has_equal_statuses:
+            repetitions.settle_repeated_lines()
+        if order.of("returned", "cancelled"):
+            repetitions.settle_undoing_lines()
+        if not order.is_plain_sale:
+            order.drop_reasons_of_returns()
+        self.unlisted.keep_if_emptied(order)
+        self._date_by_other_lines(order, rows)
+        order.occurred_us = earliest_time(order.of(*ORDERED)) or earliest_time(order.of("return"))
+        return order
+
+    def _date_by_other_lines(self, order: FileOrder, rows: Sequence[ImportRow]) -> None:
+        """Give an undated sale the time of its other lines, such as a summary or the postage."""
+        sold = order.of("sold")
+        sold_lines = {row.line for row in sold}
+        every_row = [*rows, *self.first_pass.bare_lines.pop(order.reference, ())]
+        others = [row for row in every_row if row.line not in sold_lines and self._dates_sale(row)]
+        if not others:
+            return
+        order.dating_lines = [row.line for row in others]
+        self.dating_lines[order.reference] = order.dating_lines
+        # A time in any sold line takes precedence, as it already dates the whole sale.
+        if sold and not earliest_time(sold) and (time_us := earliest_time(others)):
+            self._table.dates.has_dated_rows = True
+            order.rows["sold"] = [
+                replace(row, about=replace(row.about, occurred=time_us)) for row in sold
+            ]
+
+    def _dates_sale(self, row: ImportRow) -> bool:
+        """Return whether a line has the date of its order, unlike a return or a refund."""
+        verdict = self.statuses.judge(row)
+        return verdict.role in (*ORDERED, "charge") and not verdict.line.is_negative
+
+    def _add_lines(self, order: FileOrder, rows: Sequence[ImportRow]) -> dict[int, Verdict]:
+        """Add each line to the order in its role, or ask about it. Return the verdicts by line."""
+        verdicts: dict[int, Verdict] = {}
+        cancelled_skus: set[str] | None = None  # Few orders need this.
+        listed_rows = self.unlisted.without(order.reference, rows)
+        for line, group in groupby(listed_rows, lambda row: row.line):
+            line_rows = list(group)
+            row = line_rows[0]
+            verdict = self._refunds.judge(row, rows)
+            self.statuses.uses[verdict] += 1
+            role = verdict.role
+            # A fee or a total is ignored only if its SKU is no usable item. See below for one that
+            # is.
+            if row.sku in self._item_problems and (role == "charge" or self._is_label(row, rows)):
+                self.tally.ignore(line, _CHARGE)
+                continue
+            if role is None and verdict.cause.meaning == "cancelled" and not row.sale:
+                # This negative line cancels a sale, or is a cancelled return. Both readings agree
+                # if its sale is cancelled too.
+                if cancelled_skus is None:
+                    cancelled_skus = self._cancelled_skus(rows)
+                if row.sku in cancelled_skus:
+                    role = "void"
+            if role is None or role == "charge":  # A charge with a real item's SKU is unclear too.
+                may_wait = self.shipping.depends_on_answer(verdict)
+                question = doubt_about(verdict.cause, may_wait=may_wait)
+                self.first_pass.ask(order.reference, [line], question)
+                continue
+            if verdict.is_returned_sale and not order.sale_of(row):
+                # The user's answer "return" describes the state of this sale, not a separate line.
+                role = "returned"
+                verdict = replace(verdict, cause=verdict.cause._replace(is_answered=True))
+            verdicts[line] = verdict
+            self._add_line(order, role, verdict, line_rows)
+        return verdicts
+
+    def _cancelled_skus(self, rows: Sequence[ImportRow]) -> set[str]:
+        """Return the items of an order whose lines with a clear role are all cancelled.
+
+        An item without such a line follows the order as a whole.
+
+        A cancelled negative line of such an item needs no question, since nothing was sold to take
+        back.
+        """
+        roles_by_sku: dict[str, set[Role]] = {}
+        all_roles: set[Role] = set()
+        for row in rows:
+            if role := self.statuses.judge(row).role:
+                roles_by_sku.setdefault(row.sku, set()).add(role)
+                all_roles.add(role)
+        return {row.sku for row in rows if roles_by_sku.get(row.sku, all_roles) == {"cancelled"}}
+
+    def _add_line(
+        self, order: FileOrder, role: Role, verdict: Verdict, rows: Sequence[ImportRow]
+    ) -> None:
+        """Add the rows of one line. A wrong quantity is an error only if it would be booked."""
+        first = rows[0]
+        if role in ("skip", "void") and not verdict.cause.is_answered:
+            # The import asks about this status if the ledger contradicts it. Taking the minimum
+            # makes the question independent of the sequence of the lines.
+            order.causes[role] = min(verdict.cause, order.causes.get(role, verdict.cause), key=str)
+        try:
+            if role == "sold" and len(rows) == 1 and not first.column:  # The usual case.
+                order.add(role, self._converted(first))
+            else:
+                for row_role, row in self._rows_by_role(role, verdict, rows).items():
+                    order.add(row_role, row)
+        except NothingToDo as nothing:
+            self.tally.ignore(first.line, text_of(nothing))
+            order.emptied.append(EmptiedLine(role, first))
+        except InvalidRequest as error:
+            if role in ("sold", "return"):
+                self.first_pass.reject(first, error)
+                self.unlisted.note_rejected(first.sku)
+            else:
+                self.tally.ignore(first.line, UNSOLD)
+
+    def _rows_by_role(
+        self, role: Role, verdict: Verdict, rows: Sequence[ImportRow]
+    ) -> dict[Role, ImportRow]:
+        """Choose among a line's ordered, returned and cancelled quantities, and make them positive.
+
+        Raises InvalidRequest, or NothingToDo if no units remain.
+        """
+        by_column = {}
+        for row in rows:
+            with suppress(NothingToDo):
+                row = self._converted(row)
+                by_column[row.column or "quantity"] = replace(row, quantity=abs(row.quantity))
+        if role == "sold":
+            by_role = _split_sold_line(by_column)
+        # In a return with "ordered 3, returned 1", only 1 unit comes back.
+        elif role == "return" and verdict.line.counts_returns:
+            by_role = {role: by_column.get("returned_quantity")}
+        else:
+            by_role = {role: by_column.get("quantity")}
+        with_units = {role: row for role, row in by_role.items() if row and row.quantity}
+        if not with_units:
+            raise NothingToDo(Message("with a quantity of 0"))
+        return with_units
+
+    def _is_item(self, row: ImportRow) -> bool:
+        """Return whether the row's SKU exists in the inventory."""
+        return self._names.items.get(row.sku) is not None
+
+    def _is_charge(self, row: ImportRow) -> bool:
+        """Return whether the SKU is a word such as "Shipping", which needs no item."""
+        return self._table.meaning_of(status_key(row.sku)) == "charge"
+
+    def _is_label(self, row: ImportRow, order_rows: Sequence[ImportRow]) -> bool:
+        """Return whether an unknown SKU is the label of a total or a charge, and not a mistake."""
+        if not is_total(row.sku) or row.sku in self._names.file_names.products:
+            return self._is_charge(row)
+        # The reader calls a line with only a quantity "Total", but it may have lost its SKU.
+        is_supplied = row.sku == "Total" and self.statuses.judge(row).line.place == "continuation"
+        is_exact_word = self._is_charge(row) or row.sku.casefold() in TOTALS
+        if is_exact_word and not is_supplied:
+            return True
+        # A doubtful label counts only if its quantity is the sum of the order or of the file.
+        return row.quantity in (_sum_of(order_rows), *self._totals)
+
+    @cached_property
+    def _totals(self) -> tuple[int, int]:
+        """The quantity of all lines, and that of the sold ones. A footer may state either sum."""
+        sold = (row for row in self._spool if self.statuses.judge(row).role == "sold")
+        return _sum_of(self._spool), _sum_of(sold)
+
+    # --- outcomes -------------------------------------------------------------------------------
+
+    def reject_order(self, order: FileOrder) -> None:
+        """Reject all lines of an order, so that the file of rejected lines has the whole order."""
+        text = Message("this order has an error in another line; correct that line first")
+        for line in [*order.lines, *self.first_pass.status_lines.get(order.reference, ())]:
+            self.tally.reject(line, InvalidRequest.code, text)
+
+    def _reject_wrong_names(self, order: FileOrder, sale: Sequence[ImportRow] = ()) -> bool:
+        """Reject the sales and returns with a wrong item or location. Return whether any has."""
+        if not self._item_problems and not self._location_problems:
+            return False
+        has_wrong_name = False
+        for row in [*self._not_booked(order), *order.of("return"), *sale]:
+            problem = self._item_problems.get(row.sku) or self._location_problems.get(row.location)
+            # `keep_if_emptied` adds a row of 0 units for an unlisted SKU. That row is never sold,
+            # so its unknown SKU must not reject the order.
+            is_placeholder = not row.quantity and row.sku in self.unlisted.chosen
+            if problem and not is_placeholder:
+                self.unlisted.note_rejected(row.sku)
+                self.tally.reject(row.line, *problem)
+                has_wrong_name = True
+        return has_wrong_name
+
+    def _not_booked(self, order: FileOrder) -> list[ImportRow]:
+        """Return the sold rows that the ledger lacks. The others may name a deleted item."""
+        kept = order.units("sold")
+        unsold = kept - self.ledger.balance(order.reference).match_sales(kept, kept)
+        return [row for row in order.of("sold") if unsold[key_of(row)] or not row.quantity]
+
+    async def without_deleted(self, rows: Sequence[ImportRow]) -> list[ImportRow]:
+        """Leave out the rows that name a deleted item or location, and remember those names.
+
+        Only goods that come back are looked up, because their names need not be in the file.
+        """
+        levels = sorted({key_of(row) for row in rows if row.quantity < 0 and not self._exists(row)})
+        for part in batched(levels, LIMITS.lines_per_command):
+            skus, locations = zip(*part, strict=True)
+            query = query_builders.unknown(sorted(set(skus)), sorted(set(locations)))
+            unknown = await self._backend.query(query)
+            self._deleted_skus.update(unknown.skus)
+            self._deleted_locations.update(unknown.locations)
+        return [row for row in rows if not self._is_deleted(row)]
+
+    def _exists(self, row: ImportRow) -> bool:
+        """Return whether reading the file has already found a row's item and location."""
+        return self._is_item(row) and row.location in self._names.existing_locations
+
+    def _is_deleted(self, row: ImportRow) -> bool:
+        return row.sku in self._deleted_skus or row.location in self._deleted_locations
+
+    def _reject_deleted(self, order: FileOrder, plan: OrderPlan) -> None:
+        """Reject an order whose goods cannot come back, before its sale is booked without that."""
+        if row := next(filter(self._is_deleted, plan.moved_back()), None):
+            is_item = row.sku in self._deleted_skus
+            text = Message(
+                "order {reference!r} was booked with {name!r}, which no longer exists; delete the "
+                "order's lines, and book any change by hand",
+                reference=order.reference,
+                name=row.sku if is_item else row.location,
+            )
+            code = UnknownItem.code if is_item else UnknownLocation.code
+            for line in order.lines:
+                self.tally.reject(line, code, text)
+
+    def accept_or_reject(self, order: FileOrder, plan: OrderPlan) -> bool:
+        """Return whether the plan can be sent, and otherwise reject the order."""
+        rejected_before = len(self.tally.rejected)
+        has_wrong_name = self._reject_wrong_names(order, plan.sale)
+        # A mistyped SKU makes an order look changed, so the question would mislead.
+        if plan.question is not None and not has_wrong_name:
+            self.first_pass.ask(order.reference, order.lines, plan.question)
+        self._reject_forbidden_returns(plan)
+        if not has_wrong_name:
+            self._reject_deleted(order, plan)
+        # A sale that has already happened is booked even at a location that must not sell.
+        if not self._run.happened:
+            self._reject_unsellable(order, plan)
+        if size_error := self.commands.size_error(plan):
+            for row in plan.sale or order.of("sold"):
+                self.tally.reject(row.line, TooManyLines.code, size_error)
+        if len(self.tally.rejected) == rejected_before:
+            return True
+        self.reject_order(order)
+        return False
+
+    def _reject_forbidden_returns(self, plan: OrderPlan) -> None:
+        """Reject the returns without a sale to reverse, if the caller may not receive goods."""
+        if self._claims is None or self._claims.may("receive"):
+            return
+        for back in plan.back:
+            if back.seq is None and back.row and back.adds_stock:
+                self.tally.reject(
+                    back.row.line, PermissionDenied.code, lacking_right(self._claims, "receive")
+                )
+
+    def _reject_unsellable(self, order: FileOrder, plan: OrderPlan) -> None:
+        """Reject the lines that would sell from a location such as a quarantine."""
+        for row in [*plan.sale, *_newly_waiting(order, plan)]:
+            if row.location in self._names.unsellable:
+                text = Message(
+                    "location {location!r} is not sellable; choose another location for this order",
+                    location=row.location,
+                )
+                self.tally.reject(row.line, InvalidLocation.code, text)
+
+    def settle(self, order: FileOrder, plan: OrderPlan) -> None:
+        """Count the lines of an order that needs no further command."""
+        if plan.stays_back:
+            self.first_pass.notes[_STAYS_BACK] = None
+        for line in order.lines:
+            if line in order.applied:
+                self.tally.ignored.pop(line, None)
+                self.tally.applied += 1
+            elif line in plan.ignored:
+                self.tally.ignore(line, plan.ignored[line])
+            else:
+                self.tally.replayed += 1  # The ledger already had this line.
+
+    def count_reserving(self, plan: OrderPlan) -> None:
+        """Add an applied change of a backorder to the report."""
+        if plan.reserving:
+            self.figures.add_waiting(plan.reserving.units_before, plan.reserving.units)
+
+    def mark_of(self, row: ImportRow) -> DocumentMark:
+        return _at_stage(super().mark_of(row), row.stage)
+
+    def level_of(self, order: FileOrder) -> LevelKey | None:
+        """Choose a level for the entry that records a cancelled order, if it names a valid one."""
+        rows = order.of("cancelled", "returned") + [line.row for line in order.emptied]
+        levels = [
+            key_of(row)
+            for row in rows
+            if self._is_item(row) and row.location not in self._location_problems
+        ]
+        return min(levels, default=None)
+
+
+@lru_cache(256)
+def _at_stage(mark: DocumentMark, stage: str) -> DocumentMark:
+    """Most rows have one of a few marks, and copying one takes longer than finding it."""
+    return mark._replace(stage=stage)
+
+
+def _newly_waiting(order: FileOrder, plan: OrderPlan) -> list[ImportRow]:
+    if plan.reserving is None:
+        return []
+    added = plan.reserving.units - plan.reserving.units_before
+    return [row for row in order.of("sold") if key_of(row) in added]
+
+
+def _changes_of(order: FileOrder) -> Iterator[ImportRow]:
+    """Yield the sales and returns of an order, each with its change of stock as its quantity."""
+    for row in order.of("sold"):
+        yield replace(row, quantity=-row.quantity)
+    yield from order.of("return")
+
+
+def _split_sold_line(by_column: Mapping[str, ImportRow]) -> dict[Role, ImportRow | None]:
+    """Give each quantity of a sold line its role. Raises InvalidQuantity if they conflict.
+
+    Cancelled units never left, so they reduce the sale. Returned ones are sold and come back.
+    """
+    sold = by_column.get("quantity")
+    returned = by_column.get("returned_quantity")
+    cancelled = by_column.get("cancelled_quantity")
+    units_back = sum([row.quantity for row in (returned, cancelled) if row])
+    if sold and units_back > sold.quantity:
+        text = Message(
+            "more units of {sku!r} are returned or cancelled than were ordered; correct the "
+            "quantities",
+            sku=sold.sku,
+        )
+        raise InvalidQuantity(text)
+    if sold and cancelled:
+        sold = replace(sold, quantity=sold.quantity - cancelled.quantity)
+    return {"sold": sold, "return": returned, "cancelled": cancelled}
+
+
+def _sum_of(rows: Iterable[ImportRow]) -> int:
+    """Add up the ordered quantities as a line with a total would, leaving out other totals."""
+    return sum([row.quantity for row in rows if not row.column and not is_total(row.sku)])

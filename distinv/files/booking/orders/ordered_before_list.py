@@ -1,0 +1,191 @@
+"""Ask whether a stock list from WooCommerce already lacks the units of a file's new orders.
+
+If the list came first, it could not get their units; see `web_shops.woocommerce_lists`. Reserving
+or shipping them would then subtract them a second time. One answer therefore adds them to the
+list's figures, with adjustments at the time of that list.
+"""
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from datetime import datetime
+from functools import partial
+from typing import NamedTuple
+
+from distinv._util.messages import Message
+from distinv.api import calls
+from distinv.api.arguments import time_us_of
+from distinv.api.backend import Backend
+from distinv.api.history.counts import LatestCount, latest_counts
+from distinv.api.history.latest import brief_entries_since, full_entries
+from distinv.files.booking.counts.moved import listed
+from distinv.files.booking.history.booked_rows import entries_of, rows_in, undone_among
+from distinv.files.booking.history.marks import ImportMark, read_mark
+from distinv.files.booking.jobs.importing import in_parts
+from distinv.files.booking.orders.importing import OrderImport
+from distinv.files.booking.orders.ledger import order_key
+from distinv.files.booking.orders.order import FileOrder, OrderPlan
+from distinv.files.booking.stock.woocommerce_lists import LIST_REFERENCE, record_as_listed
+from distinv.files.questions import answer, asking
+from distinv.files.reading.rows.import_rows import key_of
+from distinv.files.reading.rows.spans import OPEN
+from distinv.files.reading.rows.table import Table
+from distinv.inventory.protocol.commands import Adjust, LineRow, Metadata, Operation
+from distinv.inventory.protocol.level_key import LevelKey
+from distinv.inventory.protocol.reasons import CORRECTION
+from distinv.inventory.protocol.rules import LIMITS
+from distinv.model import LedgerEntry, Question
+
+Plans = Callable[[], Iterable[tuple[FileOrder, OrderPlan]]]
+_ADJUSTMENTS_PER_COMMAND = 100
+_ADDED = Message("the units of orders that WooCommerce's stock list lacked are added to the stock")
+
+
+class _Figure(NamedTuple):
+    """The figure of a list at one level."""
+
+    seq: int
+    time_us: int
+    loaded_at: datetime
+
+
+class _OrderLine(NamedTuple):
+    order: str
+    level: LevelKey
+
+
+class OrdersBeforeList:
+    """Call `ask` once the times of the rows are settled, and `record` before the first command."""
+
+    def __init__(self, backend: Backend, job: OrderImport, table: Table) -> None:
+        self._backend = backend
+        self._job = job
+        self._table = table
+        self._figures: dict[LevelKey, _Figure] = {}
+        self._lacking: Counter[_OrderLine] = Counter()
+        self._listed_us: dict[str, int] = {}
+        """The time of the list that has, or gets, the units of each order."""
+
+    async def ask(self, plans: Plans, answered: Mapping[LevelKey, LatestCount]) -> None:
+        """Raise AnswerNeeded if orders precede a list. `answered` dates the undated lists."""
+        choice = self._table.options.ordered_units
+        if choice == "ignore" or not self._job.shipping.may_be_woocommerce:
+            return
+        if self._backend.is_partitioned:  # No order waits there.
+            return
+        await self._find_figures(answered)
+        if not self._figures:
+            return
+        self._lacking = await self._backend.run_blocking(partial(self._lacking_units, plans))
+        await self._leave_out_recorded()
+        if not self._lacking:
+            return
+        if choice is None:
+            raise asking(self._question())
+        self._job.first_pass.notes[_ADDED] = None
+
+    async def _find_figures(self, answered: Mapping[LevelKey, LatestCount]) -> None:
+        """Find the figures that have followed an order, and that no count has replaced."""
+        backend = self._backend
+        since_us = self._job.shipping.first_ordered_us
+        found = await brief_entries_since(backend, since_us, reference=LIST_REFERENCE)
+        entries = [entry for entry in full_entries(found) if entry.kind == "set_on_hand"]
+        if not entries:
+            return
+        undone = await undone_among(backend, set(map(_import_of, entries)))
+        for entry in entries:  # The newest comes first.
+            if _import_of(entry) not in undone:
+                figure = _Figure(entry.seq, time_us_of(entry.occurred_at or entry.at), entry.at)
+                level = entry.sku, entry.location
+                known = self._figures.get(level)
+                if known is None or known.time_us < figure.time_us:
+                    self._figures[level] = figure
+        counts = await latest_counts(backend, sorted(self._figures))
+        counts.update(answered)
+        for level, count in counts.items():
+            if level not in self._figures or not count.applied_seq:
+                continue
+            figure = self._figures[level]
+            if count.time_us > figure.time_us:
+                del self._figures[level]
+            elif count.applied_seq > figure.seq:  # An answer has given an undated list its time.
+                self._figures[level] = figure._replace(time_us=count.time_us)
+
+    def _lacking_units(self, plans: Plans) -> Counter[_OrderLine]:
+        reservations = self._job.ledger.reservations
+        lacking: Counter[_OrderLine] = Counter()
+        for order, plan in plans():
+            if self._job.ledger.has(order.reference):
+                continue  # The list has allowed for it, or an earlier import has asked.
+            ordered_us = self._job.shipping.ordered_us(order)
+            for level, units, left_us in _departures(plan):
+                figure = self._figures.get(level)
+                if not figure or not ordered_us <= figure.time_us <= left_us:
+                    continue
+                known_us = self._listed_us.get(order.reference, 0)
+                self._listed_us[order.reference] = max(known_us, figure.time_us)
+                if not reservations.was_added_to_list(
+                    order.reference, figure.loaded_at, figure.seq
+                ):
+                    lacking[_OrderLine(order.reference, level)] += units
+        return lacking
+
+    async def _leave_out_recorded(self) -> None:
+        """An import may have been interrupted between its adjustments and their orders."""
+        lines = {(_reference_of(line), line.level): line for line in self._lacking}
+        references = sorted({reference for reference, _ in lines})
+        entries = await entries_of(self._backend, [{"reference": each} for each in references])
+        for row in await rows_in(self._backend, entries):
+            line = lines.get((row.entry.reference or "", row.level))
+            if line is not None and row.entry.seq > self._figures[row.level].seq:
+                self._lacking[line] -= row.units
+        self._lacking = +self._lacking
+
+    def _question(self) -> Question:
+        time_us = max(self._figures[line.level].time_us for line in self._lacking)
+        text = Message(
+            "some orders ({orders}) were placed before WooCommerce's stock list of {time}. "
+            "WooCommerce subtracts an order before its goods leave, so that list probably lacks "
+            "units that were still on the shelf",
+            orders=listed(sorted({line.order for line in self._lacking})),
+            time=self._table.dates.spans.shown(time_us),
+        )
+        add = Message("add their units to the stock, because WooCommerce had subtracted them")
+        ignore = Message("add nothing, because the list included these units")
+        answers = answer(add, ordered_units="add"), answer(ignore, ordered_units="ignore")
+        return Question("ordered_units", "", text, answers)
+
+    async def record(self) -> None:
+        """Book the adjustments. They have the import's mark, so that its undo takes them back."""
+        import_id = self._job.import_id
+        note = ImportMark(import_id).note()
+        for lines in in_parts(self._lacking, lambda line: 1, _ADJUSTMENTS_PER_COMMAND):
+            operations: list[Operation] = []
+            for line in lines:
+                sku, location = line.level
+                time_us = self._figures[line.level].time_us
+                about = Metadata(CORRECTION, _reference_of(line), note, time_us)
+                operations.append(Adjust((LineRow(sku, self._lacking[line]),), location, about))
+            key = order_key(LIST_REFERENCE, [import_id, *lines])
+            await self._backend.send(calls.together(operations, key), None)
+
+    async def record_as_seen(self) -> None:
+        """Call this once the orders are reserved."""
+        await record_as_listed(self._backend, self._listed_us)
+
+
+def _departures(plan: OrderPlan) -> Iterator[tuple[LevelKey, int, int]]:
+    """Yield the level, the units and the time of leaving of what WooCommerce has subtracted."""
+    for row in plan.dated_sale():
+        if row.is_placed:
+            yield key_of(row), row.quantity, row.about.occurred_at_us or OPEN
+    if plan.reserving and plan.reserving.memo.is_subtracted_in_shop:
+        for level, units in plan.reserving.units.items():
+            yield level, units, OPEN
+
+
+def _reference_of(line: _OrderLine) -> str:
+    return f"{LIST_REFERENCE}:{line.order}"[: LIMITS.reference_chars]
+
+
+def _import_of(entry: LedgerEntry) -> str:
+    return read_mark(entry.note or "").import_id

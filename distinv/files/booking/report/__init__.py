@@ -1,0 +1,1 @@
+"""Record what becomes of each line of a file, for the report."""

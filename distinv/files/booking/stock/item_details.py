@@ -1,0 +1,395 @@
+"""The names, barcodes and reorder points that a file gives for its items.
+
+An `items` import applies them to every item. A `set` import applies them only to the items that it
+creates, so that a nightly stock file never overwrites the catalog, and never fails because of them.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Any
+
+import msgspec
+from msgspec.structs import astuple, replace
+
+from distinv._util.messages import Message, join_messages, text_of
+from distinv.api import calls
+from distinv.api.backend import Backend
+from distinv.api.reorder_points import reorder_point_pages
+from distinv.errors import (
+    AnswerNeeded,
+    InvalidQuantity,
+    InvalidRequest,
+)
+from distinv.files.booking.report.tally import Tally
+from distinv.files.booking.stock.names import Names, ignoring, scan_items
+from distinv.files.booking.stock.units import NEW_ITEM, UnitConverter
+from distinv.files.formats.barcode_cells import barcodes_in
+from distinv.files.formats.cell_formats import is_blank
+from distinv.files.reading.rows.import_rows import ImportRow, amount_of
+from distinv.files.reading.rows.row_reader import Row
+from distinv.files.reading.rows.table import Table
+from distinv.inventory.protocol.barcodes import codes_of, normal_form
+from distinv.inventory.protocol.commands import (
+    Operation,
+    PutItem,
+    PutItemWithBarcodes,
+    SetComponents,
+    SetThresholds,
+)
+from distinv.inventory.protocol.outcomes import ItemRow
+from distinv.inventory.protocol.rules import LIMITS, check_level
+from distinv.layout import IGNORE
+
+_LABELS = {
+    "name": Message("names"),
+    "barcode": Message("barcodes"),
+    "reorder_point": Message("reorder points"),
+}
+
+
+class _Cells(msgspec.Struct, frozen=True, gc=False):
+    """The details in one line, as written."""
+
+    line: int
+    sku: str
+    barcode: Any
+    reorder_point: Any
+    unit: str
+
+
+class _Name(msgspec.Struct, frozen=True, gc=False):
+    line: int
+    text: str
+
+
+def with_barcodes(item: PutItem, barcodes: Sequence[str]) -> PutItemWithBarcodes:
+    """Return an operation that also sets barcodes, which the older `PutItem` cannot carry.
+
+    Both operations have the same fields, except for the barcodes before the last one.
+    """
+    *fields, about = astuple(item)
+    fields += tuple(barcodes), about
+    return PutItemWithBarcodes(*fields)
+
+
+class ItemDetails:
+    """Collects, validates and previews the barcodes and reorder points of one import."""
+
+    def __init__(self, table: Table, tally: Tally) -> None:
+        self._table = table
+        self._tally = tally
+        self._only_new = table.kind != "items"
+        self._cells: list[_Cells] = []
+        self.has_barcode_column = False
+        self.barcodes: dict[str, tuple[str, ...]] = {}
+        """The valid barcodes, by SKU."""
+        self._names: dict[str, _Name] = {}
+        """The first name that the file gives for each SKU. Only a stock list keeps them."""
+        self.names_by_line: dict[int, str] = {}
+        """The names that the import gives, in the first line of each item that is listed so."""
+        self.are_items_new = False
+        """Whether none of the file's items exists yet."""
+        self._points: dict[str, int] = {}
+        """The valid reorder points, by SKU."""
+        self.notes: dict[str, str] = {}
+        """Notes for the report, by topic."""
+        self._removed: list[tuple[str, str]] = []
+        """Each barcode that the import takes from an item, with the SKU."""
+        self._unchanged = 0
+        """Number of items that already have the file's barcodes."""
+        self._owners: dict[str, list[str]] = {}
+        """The SKUs that will have each of the file's barcodes."""
+
+    def note(self, row: Row, parsed: ImportRow) -> None:
+        """Keep the details of a row. They are judged once it is known which items exist."""
+        if self._table.kind in ("set", "items") and row.values.get("name"):
+            self._names.setdefault(parsed.sku, _Name(row.line, str(row.values["name"])))
+        barcode = row.values.get("barcode")
+        point = row.values.get("reorder_point")
+        if barcode is None and point is None:
+            return
+        if barcode is not None:
+            self.has_barcode_column = True
+        unit = parsed.item.unit if parsed.item else None
+        self._cells.append(_Cells(row.line, parsed.sku, barcode, point, unit or ""))
+
+    def name_of(self, sku: str) -> str:
+        """Return the name that a stock list gives for an item, or ""."""
+        return self._names[sku].text if sku in self._names else ""
+
+    def has_reorder_point(self, sku: str) -> bool:
+        return sku in self._points
+
+    # --- validation -----------------------------------------------------------------------------
+
+    def validate(
+        self,
+        names: Names,
+        parsed: Iterable[ImportRow],
+        in_units: bool | None,
+        new_scaled_items: Mapping[str, ItemRow],
+    ) -> None:
+        """Read the details that the import will apply, and report those that are invalid."""
+        rows = [cells for cells in self._cells if cells.line not in self._tally.rejected]
+        self._cells = []  # This can be large.
+        self.are_items_new = all(item is None for item in names.items.values())
+        self._index_names(names)
+        if self._only_new:
+            self._validate_names(names.items)
+            rows = self._of_new_items(rows, names.items)
+        else:
+            self._names = {}  # The rows of a list of items carry their names.
+        self._read_barcodes(rows)
+        with_points = [cells for cells in rows if not is_blank(cells.reorder_point)]
+        if with_points:
+            # A reorder point is in the unit that its item is about to have.
+            items = _items_after_import(with_points, {**names.items, **new_scaled_items}, parsed)
+            units = UnitConverter(self._table, items, in_units)
+            units.defaults_to_smallest = False
+            self._read_points(with_points, units)
+
+    def _index_names(self, names: Names) -> None:
+        """Keep the names that an ignored column could extend."""
+        if IGNORE not in self._table.layout.columns.values():
+            return
+        given = {
+            name.text
+            for sku, name in self._names.items()
+            if not self._only_new or names.is_new(sku)
+        }
+        self.names_by_line = {
+            name.line: name.text for name in self._names.values() if name.text in given
+        }
+
+    def _validate_names(self, items: Mapping[str, ItemRow | None]) -> None:
+        """Keep only the valid names of new items, since a stock list never renames an item."""
+        valid = {}
+        for sku, name in self._names.items():
+            if items.get(sku) is not None:
+                continue
+            try:
+                PutItem(sku, name.text).check(LIMITS)
+            except InvalidRequest as error:
+                self._report_invalid(name.line, "name", error)
+            else:
+                valid[sku] = name
+        self._names = valid
+
+    def _of_new_items(
+        self, rows: list[_Cells], items: Mapping[str, ItemRow | None]
+    ) -> list[_Cells]:
+        """Return the rows of new items, and tell the user if the details of others are ignored."""
+        new = [cells for cells in rows if items.get(cells.sku) is None]
+        if len(new) < len(rows):
+            self.notes["existing"] = Message(
+                "the barcodes and reorder points of existing items stay as they are; to change "
+                "them, import the file as items"
+            )
+        return new
+
+    def _read_barcodes(self, rows: Sequence[_Cells]) -> None:
+        """Collect the barcodes of each item, and index them so that shared ones can be reported."""
+        for cells in rows:
+            if cells.barcode is None:
+                continue
+            try:
+                self._add_barcodes(cells.sku, cells.barcode)
+            except InvalidRequest as error:
+                self._report_invalid(cells.line, "barcode", error)
+        for sku, codes in self.barcodes.items():
+            for code in codes:
+                self._owners.setdefault(normal_form(code), []).append(sku)
+
+    def _add_barcodes(self, sku: str, cell: Any) -> None:
+        """Add a cell's barcodes to those from the item's earlier lines. Raises InvalidRequest."""
+        codes = barcodes_in(cell, is_literal=self._table.is_literal)
+        if codes is None:
+            return
+        first_spellings: dict[str, str] = {}
+        for code in (*self.barcodes.get(sku, ()), *codes):
+            first_spellings.setdefault(normal_form(code), code)
+        distinct = tuple(first_spellings.values())
+        calls.put_item(sku, barcodes=distinct)  # Building the call validates the barcodes.
+        self.barcodes[sku] = distinct
+
+    def _read_points(self, rows: Sequence[_Cells], units: UnitConverter) -> None:
+        """Collect one reorder point for each item, and report invalid or contradictory ones."""
+        quantities = self._points_as_quantities(rows)
+        units.infer_unit(quantities)
+        contradictory = set()
+        for row in quantities:
+            try:
+                point = _valid_point(row, units)
+            except InvalidRequest as error:
+                self._report_invalid(row.line, "reorder_point", error)
+                continue
+            first_point = self._points.setdefault(row.sku, point)
+            if point != first_point:
+                contradictory.add(row.sku)
+                cause = Message(
+                    "an earlier line has another for {sku!r}, but one reorder point covers all "
+                    "locations",
+                    sku=row.sku,
+                )
+                self._report_invalid(row.line, "reorder_point", InvalidRequest(cause))
+        if self._only_new:
+            # A stock list keeps all these lines, and the first is no more right than the others.
+            for sku in contradictory:
+                del self._points[sku]
+
+    def _points_as_quantities(self, rows: Sequence[_Cells]) -> list[ImportRow]:
+        """Return a row for each reorder point, so that it is converted like a quantity."""
+        quantities = []
+        for cells in rows:
+            try:
+                quantity, written = amount_of(cells.reorder_point, "reorder_point")
+            except InvalidRequest as error:
+                self._report_invalid(cells.line, "reorder_point", error)
+                continue
+            self._table.number_format.note(written)  # The number may reveal the decimal mark.
+            quantities.append(ImportRow(cells.line, cells.sku, "", quantity, written, cells.unit))
+        return quantities
+
+    def _report_invalid(self, line: int, role: str, error: InvalidRequest) -> None:
+        """Reject a line for an invalid detail. A stock list keeps the line, and gets a note."""
+        cause = error.questions[0].text if isinstance(error, AnswerNeeded) else text_of(error)
+        if self._only_new:
+            note = Message(
+                "ignored invalid {details}, as in line {line}: {cause}",
+                details=_LABELS[role],
+                line=line,
+                cause=cause,
+            )
+            self.notes.setdefault(f"invalid_{role}", note)
+        elif isinstance(error, AnswerNeeded):
+            self._tally.reject_for(line, error)
+        else:
+            if role == "reorder_point":
+                cause = Message("invalid reorder point: {cause}", cause=cause)
+            effect = Message("import no {details} from it", details=_LABELS[role])
+            question = ignoring(self._table, role, cause, effect)
+            self._tally.reject(line, error.code, question or cause)
+
+    # --- preview --------------------------------------------------------------------------------
+
+    async def preview(self, backend: Backend) -> None:
+        """Add notes to the report that say which barcodes and reorder points will change."""
+        if self.barcodes:
+            await self._preview_barcodes(backend)
+        if self._points:
+            await self._preview_points(backend)
+
+    async def _preview_barcodes(self, backend: Backend) -> None:
+        """Describe how the barcodes differ from the catalog."""
+        await scan_items(backend, self._compare)
+        changed = len(self.barcodes) - self._unchanged
+        if changed > 0:
+            self.notes["barcodes"] = join_messages("; ", self._describe_barcodes(changed))
+
+    def _compare(self, items: Iterable[ItemRow]) -> None:
+        """Find the barcodes that these existing items will lose, or share with the file's items."""
+        for item in items:
+            untouched = item.barcodes
+            if item.sku in self.barcodes:
+                self._note_replacement(item, self.barcodes[item.sku])
+                untouched = ()
+            # An item's SKU and some of its attributes act as barcodes too.
+            for code in codes_of(item.sku, item.attributes, untouched):
+                owners = self._owners.get(code)
+                if owners is not None and item.sku not in owners:
+                    owners.append(item.sku)
+
+    def _note_replacement(self, item: ItemRow, new_codes: tuple[str, ...]) -> None:
+        """Record for the report what replacing an item's barcodes by the file's will do."""
+        if new_codes == item.barcodes:
+            self._unchanged += 1
+        kept = {normal_form(code) for code in new_codes}
+        for code in item.barcodes:
+            if normal_form(code) not in kept:
+                self._removed.append((code, item.sku))
+
+    def _describe_barcodes(self, changed: int) -> Iterator[str]:
+        """Yield the parts of the note, with warnings about changes that will affect scanning."""
+        yield Message("the barcodes change for {items}", items=_items(changed))
+        if self._removed:
+            code, sku = self._removed[0]
+            yield Message(
+                "barcodes that the file does not list are removed ({count} in all, "
+                "such as {code!r} of {sku!r})",
+                count=len(self._removed),
+                code=code,
+                sku=sku,
+            )
+        if shared := [skus for skus in self._owners.values() if len(skus) > 1]:
+            one, other = shared[0][:2]
+            yield Message(
+                "some barcodes belong to several items ({count} in all, such as that of "
+                "{one!r} and {other!r})",
+                count=len(shared),
+                one=one,
+                other=other,
+            )
+
+    async def _preview_points(self, backend: Backend) -> None:
+        """Add a note if any of the file's reorder points differs from the current one."""
+        changes = dict(self._points)
+        async for page in reorder_point_pages(backend):
+            for sku, point in page:
+                if changes.get(sku) == point:
+                    del changes[sku]
+        if changes:
+            self.notes["points"] = Message(
+                "the reorder point changes for {items}, such as {sku!r}",
+                items=_items(len(changes)),
+                sku=next(iter(changes)),
+            )
+
+    # --- sending --------------------------------------------------------------------------------
+
+    def size_bytes(self, sku: str) -> int:
+        """Estimate what an item's barcodes add to a command, at UTF-8's 4 bytes per character."""
+        return sum([4 * len(code) for code in self.barcodes.get(sku, ())])
+
+    def complete(self, item: Operation, kit: SetComponents | None = None) -> list[Operation]:
+        """Return the operations that put an item with its name and its other details."""
+        assert isinstance(item, PutItem)
+        sku = item.sku
+        if sku in self._names:
+            item = replace(item, name=self.name_of(sku))
+        operations: list[Operation] = [item]
+        if sku in self.barcodes:
+            operations = [with_barcodes(item, self.barcodes[sku])]
+        if kit is not None:
+            operations.append(replace(kit, about=replace(item.about, reason=kit.about.reason)))
+        if sku in self._points:
+            operations.append(SetThresholds(sku, self._points[sku], item.about))
+        return operations
+
+
+def _items_after_import(
+    rows: Sequence[_Cells], existing: Mapping[str, ItemRow | None], parsed: Iterable[ImportRow]
+) -> dict[str, ItemRow]:
+    """Return the items of `rows`, with the unit and scale that the `parsed` file gives them.
+
+    One line can set both a scale and a reorder point, so `1.5` must be read by the new scale.
+    """
+    items = {cells.sku: existing.get(cells.sku) or NEW_ITEM for cells in rows}
+    for row in parsed:
+        update = row.item
+        if update and row.sku in items:
+            old = items[update.sku]
+            scale = old.scale if update.scale is None else update.scale
+            items[update.sku] = replace(old, unit=update.unit or old.unit, scale=scale)
+    return items
+
+
+def _valid_point(row: ImportRow, units: UnitConverter) -> int:
+    """Return a reorder point in its item's smallest unit. Raises InvalidRequest."""
+    point = units.convert(row).quantity
+    if point < 0:
+        raise InvalidQuantity(Message("it cannot be negative ({point})", point=point))
+    check_level(point)
+    return point
+
+
+def _items(count: int) -> Message:
+    return Message("1 item") if count == 1 else Message("{count:,} items", count=count)

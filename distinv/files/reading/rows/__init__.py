@@ -1,0 +1,1 @@
+"""Turn cells into rows of named values, by a layout."""
