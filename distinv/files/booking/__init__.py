@@ -4,8 +4,20 @@ A large file takes many commands, so an import or its undo can be interrupted ha
 again, perhaps on another machine. Nothing may then be booked twice, yet the importer keeps no
 record of its own. Instead, it gives its commands predictable idempotency keys and notes, and later
 finds out from the inventory what was done. `files.import_export` calls the steps in turn, and is
-the best place to start reading. Files of orders share the first steps and the undo, but are booked
-by `files.booking.orders`.
+the best place to start reading.
+
+Each of these folders imports only the earlier ones:
+
+- `report/` records what becomes of each line.
+- `history/` finds out what earlier imports have booked.
+- `stock/` compares the rows with the items and levels.
+- `counts/` asks on which side of a count the goods moved.
+- `documents/` recognizes the delivery notes and days of sales that are already booked.
+- `jobs/` takes the rows through these checks, and sends them in batches.
+- `orders/` shares the first steps of `jobs/`, but books only what the ledger lacks of each order.
+- `undo/` takes an import back.
+
+`time_checks.py` comes last. It asks the questions of `counts/` for both batches and orders.
 
 For example, a delivery file has 600 lines of 1 mug each, and is imported with the id "march".
 
@@ -14,7 +26,7 @@ For example, a delivery file has 600 lines of 1 mug each, and is imported with t
    "march:1" and 100 under "march:2". Both commands have the note "import march", which `marks`
    writes and recognizes. The stock goes from 0 to 600. A second run sends the same keys, so the
    inventory books nothing. This holds as long as it remembers the keys. `earlier_batches` compares
-   a batch that differs from the first run's. For other files, see `files.booking.documents`.
+   a batch that differs from the first run's. For other files, see `documents/`.
 3. The shop sells 50 mugs, and then calls `undo_import("march")`, which `undo` carries out.
    `import_history` finds both batches in the history, and records them in an `import_run.Run`.
    `undo_levels` plans to reverse 500 and 50, as only 550 are left. The report lists the other 50.
@@ -48,8 +60,4 @@ The code uses these words:
   goods that the same import sold.
 - Rows that have *happened* report goods that already moved, so they cannot fail for lack of stock.
   The missing units become the level's *shortfall*.
-
-On a first reading, skip `lookalikes` and `senders` (who sent a command), `copied_partition` and
-`moved_stock` (stock from another inventory), `pacing` (how many batches are sent at once),
-`rejected_lines` (the file of errors) and `undo_items` (the undo of changes to the catalog).
 """

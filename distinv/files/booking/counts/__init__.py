@@ -1,10 +1,9 @@
-"""Place the rows of a file in time, and ask whenever their order with a count is unknown.
+"""Ask on which side of a count the goods of a row moved, whenever that is unknown.
 
 A count contains whatever moved before it. The stock is therefore right if each row is booked on the
 correct side of its item's latest count, however inexact its time is otherwise.
 
-`headings` says what the dates in a column mean, and `dating` gives each row a span from them; see
-`spans`. Then three modules ask:
+Each row arrives with a span; see `files.reading.rows.spans`. Three modules ask:
 
 - `moved`: "When did these goods move?", if a count lies inside a row's span.
 - `figures`: "When were these figures true?", about a stock list without a time. `overwrites` asks

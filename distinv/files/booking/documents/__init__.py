@@ -2,7 +2,7 @@
 
 A *document* is a delivery note, or one day of a till's sales. Its *key* is its number and its day,
 as far as the file has them. A *source* is the till or the supplier that the user has named, and
-only documents of one source are compared. Orders with numbers are left to `files.booking.orders`.
+only documents of one source are compared. Orders with numbers are left to `booking.orders`.
 
 For example, Monday's report has 3 mugs at noon, and 5 mugs after closing.
 

@@ -90,7 +90,7 @@ def _is_changed_by(old: BookedDocument, origin: str, key: tuple[str, str]) -> bo
 
 
 class Continued(NamedTuple):
-    """The booked row from which a line's difference takes its span. See `timing.continued`."""
+    """The booked row from which a line's difference takes its span. See `continued`."""
 
     booked: BookedRow
     is_later: bool

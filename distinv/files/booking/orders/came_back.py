@@ -1,7 +1,7 @@
 """Ask whether the goods of an order have come back, and whether the stock already has them.
 
 - A parcel that is cancelled after it has left may be lost. If it is back, it is a return, which
-  `timing` places before or after a count.
+  `counts/` places before or after a count.
 - Somebody may have put returned or cancelled goods back by hand.
 
 Goods that must add no stock get a ledger entry of 0 units, so that no later file asks again.

@@ -1,6 +1,6 @@
 """Ask whether a stock list from WooCommerce already lacks the units of a file's new orders.
 
-If the list came first, it could not get their units; see `web_shops.woocommerce_lists`. Reserving
+If the list came first, it could not get their units; see `stock.woocommerce_lists`. Reserving
 or shipping them would then subtract them a second time. One answer therefore adds them to the
 list's figures, with adjustments at the time of that list.
 """

@@ -175,7 +175,7 @@ class Reserver:
     def early_sales(self, orders: Iterable[FileOrder]) -> list[tuple[ImportRow, Span]]:
         """Return the times of the early sales, which a later stock list may have left out or not.
 
-        `timing` then asks when such a list was true, which makes it a count.
+        `counts/` then asks when such a list was true, which makes it a count.
         """
         sales = []
         for order in filter(self.may_convert, orders):

@@ -1,4 +1,4 @@
-"""Give undated returns their spans, for the checks in `timing`."""
+"""Give undated returns their spans, for the checks in `counts/`."""
 
 from distinv.files.booking.orders.ledger import BookedOrders
 from distinv.files.booking.orders.order import (

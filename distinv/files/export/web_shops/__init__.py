@@ -3,6 +3,4 @@
 `shop_export` reads the export and writes the result, and `comparison` chooses the new figures. The
 result has only the rows that change, because a row that is merely out of date would put the units
 that were sold since the export back on sale. Only the live page uses these two.
-
-`woocommerce_lists` serves the importer, for a shop that starts from WooCommerce's export.
 """

@@ -1,4 +1,4 @@
-"""Suggest what the columns of a parsed file mean, unless the caller has given a layout.
+"""Guess the layout of a file, or check a given layout against the file.
 
 Start with `detection.open_table`. It has `heading_row` find the headings, and `columns` and
 `roles_by_values` give each column its role. The result is a `guessed_table.GuessedTable`. While its
@@ -14,11 +14,11 @@ The code uses these words:
   because it concerns names or barcodes, and cannot change a quantity.
 - A heading's *subject* is a meaning that is recognized, although it is not a role. A *topic* is a
   looser hint.
-- A *system* is a shop system whose export format is described in `systems.toml`.
+- A *system* is a shop system whose export format `rows.systems` describes.
 - A *place* is the name of a location in a heading, a title or a cell. A *title* is a text above the
   headings, and a *subheading* is one between the rows.
 
 On a first reading, skip the `*_doubts` modules, each of which judges one kind of ignored column,
-and the vocabularies in `headings`, `statuses`, `topics` and `words.toml`. `dated_sheets`,
-`downloads`, `order_numbers` and `variants` handle special cases.
+and the vocabularies in `statuses` and `topics`. `dated_sheets`, `downloads`, `order_numbers` and
+`variants` handle special cases.
 """

@@ -206,7 +206,7 @@ def _time(row: Row, column: str) -> datetime:
     """Read an ISO 8601 date and time. Without an offset, it is in the local time zone."""
     value = row.values[column]
     if isinstance(value, datetime) and value.tzinfo is UTC:
-        return value  # `timing` has already read this cell.
+        return value  # `dating` has already read this cell.
     text = str(value).strip()
     # A date alone does not say whether the movement came before that day's stocktake.
     try:

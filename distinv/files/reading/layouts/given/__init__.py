@@ -1,1 +1,1 @@
-"""Open a file by a saved layout: obey its decisions, and check its guesses against the file."""
+"""Open a file by a given layout: obey its decisions, and check its guesses against the file."""
