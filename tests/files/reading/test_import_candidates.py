@@ -79,3 +79,8 @@ def test_price_is_not_proposed_as_the_quantity_of_scans(shop):
     layout = shop.run("SKU,Price\nA,\nA,", columns={"Price": ""}).layout
     guessed = evolve(layout, decided={}, guessed={"scans": True, "columns.Price": "ignore"})
     assert proposed(shop, "SKU,Price\nA,5\nB,9", layout=guessed) == set()
+
+
+@pytest.mark.parametrize("heading", ["Menge VK", "Qty (PU)", "Stock Costa Mesa"])
+def test_only_column_of_quantities_is_proposed_despite_a_word_for_money(shop, heading):
+    assert proposed(shop, f"SKU,{heading}\nA,8\nB,9") == {heading}

@@ -12,6 +12,8 @@ from support.web.tab import Tab
 from distinv import InventoryStore, Layout
 from distinv.cli.main import main
 from distinv.files.import_export import import_file
+from distinv.files.reading.saved.review import confirmed
+from distinv.files.reading.saved.saved_layouts import file_name_of, save_layout
 from distinv.import_options import FLAGS, TYPES, SavedOptions, choices_of
 from distinv.testing import MemoryCluster, jumping_clock
 
@@ -190,3 +192,22 @@ def test_layout_of_release_2_0_0_applies(store, tmp_path):
         "unmatched_returns": "skip",
         "unlisted_items": ["TIP"],
     }
+
+
+def test_empty_hours_leave_those_of_the_layout(store, tmp_path):
+    path = tmp_path / "goods.csv"
+    path.write_bytes(content_for("hours", {}))
+    layout = store.import_file(path, kind="orders", hours="09:00-18:00", dry_run=True).layout
+    report = store.import_file(path, kind="orders", layout=layout, hours="", dry_run=True)
+    assert report.layout.hours == "09:00-18:00"
+
+
+def test_job_without_guesses_keeps_the_answers_if_a_known_column_is_added(
+    store, run_import, tmp_path
+):
+    path = tmp_path / "till.csv"
+    path.write_text("reference,sku,quantity,date\n1,MUG,1,2020-03-13\n")
+    layout = confirmed(store.import_file(path, kind="orders", daily_numbers=True)).layout
+    save_layout(layout, tmp_path / "distinv/layouts/confirmed" / file_name_of(layout, None))
+    path.write_text("reference,sku,quantity,date,note\n1,MUG,2,2020-03-14,web\n")
+    assert run_import(path, "--kind", "orders", "--no-guess").daily_numbers

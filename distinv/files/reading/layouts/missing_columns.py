@@ -24,6 +24,7 @@ from distinv.model import Answer, Question
 DATE = re.compile(r"(?:\d{4}([-./])\d\d?\1\d\d?|\d\d?([-./])\d\d?\2\d\d(?:\d\d)?)(?:$|[ T])")
 _AMOUNT = re.compile(r"\W{0,4}\d[\d.,' \u00a0]*(?:\W{0,3}| ?[A-Z]{3})")
 """Matches a number of units or a sum of money, such as `2`, `-$1,200.00` or `9,50 EUR`."""
+_QUANTITY_TOPICS = ("topic_quantity", "topic_counted", "topic_recounted")
 _AMOUNTS = ("quantity", "on_hand")
 _HINTS = {"sku": words_for("heading_part_sku"), "reference": words_for("heading_part_reference")}
 AS_UNNUMBERED_SALES = answer(
@@ -74,6 +75,8 @@ class Candidate:
 
     heading: str
     cells: Sequence[str] = ()
+    is_rival: bool = False
+    """Whether another column already has the quantity."""
     is_far_from_quantity: bool = False
 
 
@@ -84,9 +87,11 @@ def could_fill(role: str, column: Candidate) -> bool:
     """
     heading, cells = column.heading, column.cells
     if role.partition("@")[0] in _AMOUNTS:
-        if names_price(heading) or mentions(heading, "topic_money"):
+        may_count = places.mentions_stock(heading) or mentions(heading, *_QUANTITY_TOPICS)
+        is_money = names_price(heading) or mentions(heading, "topic_money")
+        # A word for money may be a part of a name, as in `Menge VK` or `Stock Costa Mesa`.
+        if is_money and (column.is_rival or not may_count):
             return False
-        may_count = places.mentions_stock(heading) or topic_of(heading) in ("count", "quantity")
         if mentions(heading, "topic_score") and (column.is_far_from_quantity or not may_count):
             return False
         return not cells or any(map(is_number, cells))
@@ -199,7 +204,7 @@ def _ask_for_role(
             key=nested_key,
         )
     elif not answers:
-        text = Message("{cause}; add it to the file", cause=text)
+        text = Message("{cause}; add it to the file, or name its column", cause=text)
     return Question("missing_column", role, text, tuple(answers))
 
 

@@ -138,7 +138,7 @@ class ColumnSummary:
         """Return whether an answer may propose this column in place of the quantity in use."""
         rows = self.first_numbers.keys() & file.first_quantities.keys()
         far = [row for row in rows if _is_far(self.first_numbers[row], file.first_quantities[row])]
-        column = Candidate(self.label, is_far_from_quantity=2 * len(far) > len(rows))
+        column = Candidate(self.label, is_rival=True, is_far_from_quantity=2 * len(far) > len(rows))
         return self.may_hold_quantities and could_fill(file.wanted.amount, column)
 
     def has_gaps(self, file: FileSummary) -> bool:

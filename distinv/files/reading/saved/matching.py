@@ -40,6 +40,8 @@ class Match:
     layout: Layout
     is_exact: bool
     """Whether the layout was confirmed for the same headings."""
+    has_only_known_columns: bool = False
+    """Whether the file's headings name the roles of all its columns, so that none is guessed."""
     doubt: str = ""
     """The reason why the layout must not be used without a person, if there is one."""
 
@@ -98,7 +100,7 @@ def _answers_only(path: Path, saved: Layout, draft: LayoutDraft) -> Match | None
     if not has_all_headings or not has_answers:
         return None
     layout = carried_over(saved, draft.layout, kept_roles={})
-    return Match(path=path, layout=layout, is_exact=False)
+    return Match(path=path, layout=layout, is_exact=False, has_only_known_columns=True)
 
 
 def _most_similar(layouts: Mapping[Path, Layout], draft: LayoutDraft) -> list[Path]:
