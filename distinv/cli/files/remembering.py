@@ -145,7 +145,7 @@ class NextFile:
         options.pop("sheet", None)
         if saved.sheet and saved.format == "xlsx" and not saved.is_guess("sheet"):
             with suppress(InvalidRequest):  # A sheet that is named after its day will be gone.
-                sheets(self.path, saved.sheet, saved.encoding, guess=True)
+                sheets(self.path, saved.sheet, encoding=saved.encoding, guess=True)
                 options["sheet"] = saved.sheet
         return options
 

@@ -88,7 +88,7 @@ class ExportFile:
         """
         columns = next(rows)
         rows = self._checked(rows)
-        title = ""
+        title = None
         if what == "report" and self.period:
             title = describe_period(self.period)
         if self.for_excel:

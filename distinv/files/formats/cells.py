@@ -6,9 +6,10 @@ continues with the next row.
 
 import csv
 import re
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Container, Iterator, Sequence
+from itertools import dropwhile
 from pathlib import Path
-from typing import Any, TextIO, TypeAlias
+from typing import Any, TextIO
 
 import msgspec
 
@@ -36,8 +37,8 @@ class CellRow(msgspec.Struct, frozen=True, gc=False):
     line: int
     cells: Any
     """The cell values: a list, or a dict for JSON."""
-    problem: str = ""
-    """Description of the parse error, or empty if the row is well formed."""
+    problem: str | None = None
+    """Description of the parse error, or None if the row is well formed."""
     quoted: bool = False
     """Whether the row seems to be machine-generated.
 
@@ -45,18 +46,26 @@ class CellRow(msgspec.Struct, frozen=True, gc=False):
     """
     marked: bool = False
     """Whether the cells must go through `marked_cells.settle`."""
-    note: str = ""
+    note: str | None = None
     """A remark for the import report."""
     hidden: bool = False
     """Whether a workbook hides the row, or filters it out."""
 
 
-Rows: TypeAlias = Callable[[int, int], Iterator[CellRow]]
-"""A function `rows(heading, width)` that yields the data rows of a file.
+class Rows:
+    """The rows of a file or a sheet, which can be read repeatedly."""
 
-`heading` is the line number of the heading row, and `width` is its number of columns. `rows(0, 0)`
-yields every row.
-"""
+    def __init__(self, read: Callable[[int | None], Iterator[CellRow]]) -> None:
+        self._read = read
+
+    def all_rows(self, *, width: int | None = None) -> Iterator[CellRow]:
+        return self._read(width)
+
+    def rows_below(self, heading_line: int, *, width: int) -> Iterator[CellRow]:
+        return dropwhile(lambda row: row.line <= heading_line, self._read(width))
+
+
+NO_ROWS = Rows(lambda width: iter(()))
 
 
 def check_separator(separator: str | None) -> None:
@@ -116,19 +125,17 @@ class _Lines(Iterator[str]):
 def csv_rows(path: Path, encoding: str, separator: str) -> Rows:
     """Return a row source that reopens the file each time, since an import makes several passes."""
 
-    def rows(heading: int, width: int) -> Iterator[CellRow]:
+    def rows(width: int | None) -> Iterator[CellRow]:
         with open_text(path, encoding, newline="") as file:
-            for row in parse_csv(file, separator, width):
-                if row.line > heading:
-                    yield row
+            yield from parse_csv(file, separator, width=width)
 
-    return rows
+    return Rows(rows)
 
 
 def parse_csv(
-    file: TextIO, separator: str, width: int, *, keeps_spaces: bool = False
+    file: TextIO, separator: str, *, width: int | None, keeps_spaces: bool = False
 ) -> Iterator[CellRow]:
-    """Yield the rows that are not empty. `width` is the number of headings, or 0 if unknown.
+    """Yield the rows that are not empty. `width` is the number of headings, if it is known.
 
     The spaces after a separator are dropped, unless `keeps_spaces`.
     """
@@ -153,10 +160,10 @@ def parse_csv(
         elif any(cells):
             may_have_errors = is_multiline or "#" in taken[0]  # This test only saves time.
             has_errors = may_have_errors and not ERRORS.isdisjoint(cells)
-            yield CellRow(line, cells, "", taken[0][0] == '"', has_errors)
+            yield CellRow(line, cells, quoted=taken[0][0] == '"', marked=has_errors)
 
 
-def _are_rows(lines: Sequence[str], separator: str, widths: tuple[int, int]) -> bool:
+def _are_rows(lines: Sequence[str], separator: str, widths: Container[int | None]) -> bool:
     """Return whether the lines of one row look like rows of their own, and not like a description.
 
     Two stray quotation marks are valid CSV, and would silently hide the rows between them.

@@ -66,14 +66,18 @@ _WORD = re.compile(r"[^\s;,|\"]+")
 class Content:
     """Result of scanning all the bytes of a file."""
 
-    encoding: str
-    """Name of the text encoding, or empty for a spreadsheet."""
+    encoding: str | None
+    """Name of the text encoding, or None for a spreadsheet."""
     digest: str
     """SHA-256 digest, in hexadecimal. It covers both the file's bytes and the import's purpose."""
     start: str = ""
     """The first characters of the file."""
-    note: str = ""
+    note: str | None = None
     """Message that names the encoding, unless it is Unicode."""
+
+    @property
+    def is_workbook(self) -> bool:
+        return self.encoding is None
 
 
 def inspect_file(
@@ -88,7 +92,7 @@ def inspect_file(
     try:
         start, digest = _start_and_digest(path, purpose)
         if start.startswith(_SPREADSHEETS):
-            return Content("", digest)
+            return Content(encoding=None, digest=digest)
         encoding = _marked_encoding(start) or given
         # UTF-16 without a byte-order mark can be valid UTF-8, but its headings have zero bytes.
         has_zero_bytes = b"\0" in start.lstrip().partition(b"\n")[0]
@@ -248,7 +252,7 @@ def _accepted(detected: str, sample: bytes, usual: str) -> str:
     raise _which_encoding(cause, sample, detected)
 
 
-def legacy_encoding(sample: bytes, given: str | None, *, guess: bool) -> tuple[str, str]:
+def legacy_encoding(sample: bytes, given: str | None, *, guess: bool) -> tuple[str, str | None]:
     """Return the encoding of the text in an old workbook, and the note that names it.
 
     Raises AnswerNeeded if the `given` encoding does not fit, or if a person must choose one.
@@ -276,10 +280,10 @@ def misreadings(name: str) -> list[str]:
     return [data.decode(_WESTERN, "replace") for data in encoded if not data.isascii()]
 
 
-def _note(sample: bytes, encoding: str) -> str:
-    """Return the note for the preview, or "" for a file in Unicode or plain ASCII."""
+def _note(sample: bytes, encoding: str) -> str | None:
+    """Return the note for the preview, or None for a file in Unicode or plain ASCII."""
     if _is_unicode(encoding) or not sample:
-        return ""
+        return None
     return Message(
         "read as {encoding}; check that this word was decoded correctly: {word}",
         encoding="Windows-1252" if encoding == _WESTERN else encoding,

@@ -46,7 +46,7 @@ _decoder = json.JSONDecoder(object_pairs_hook=_object)
 def json_rows(path: Path, encoding: str, role_of: Callable[[str], str], inherit: _Inherit) -> Rows:
     """Return a row source that reopens the file each time. `role_of` gives a key's role or ""."""
 
-    def rows(heading: int, width: int) -> Iterator[CellRow]:
+    def rows(width: int | None) -> Iterator[CellRow]:
         with open_text(path, encoding) as file:
             if _has_lines(file):
                 yield from _json_lines(file)
@@ -58,7 +58,7 @@ def json_rows(path: Path, encoding: str, role_of: Callable[[str], str], inherit:
                     raise
                 raise _invalid(error) from None  # An escape such as \udc00 is half a character.
 
-    return rows
+    return Rows(rows)
 
 
 def _json_row(number: int, value: Any) -> CellRow:

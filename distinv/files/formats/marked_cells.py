@@ -4,7 +4,7 @@ A reader marks such cells. Whether a mark matters depends on the column, which `
 """
 
 from collections.abc import Mapping, Sequence
-from typing import Any, Self
+from typing import Any, NamedTuple, Self
 
 from distinv._util.messages import Message
 from distinv.files.formats.sheet_marks.unreadable_cells import UnreadableCell, error_cell
@@ -50,14 +50,19 @@ _SHARED_NUMBER = UnreadableCell(
 )
 
 
+class SettledRow(NamedTuple):
+    cells: list[Any]
+    problem: str | None = None
+
+
 def settle(
     cells: Sequence[Any],
     headings: Sequence[str],
     used: Mapping[int, str],
-    amount: str,
+    amount: str | None,
     *,
     is_literal: bool,
-) -> tuple[list[Any], str]:
+) -> SettledRow | None:
     """Replace the marked cells of a row by plain values, which are empty if they are unknown.
 
     Args:
@@ -68,14 +73,14 @@ def settle(
         is_literal: Whether text that looks like an error is ordinary text.
 
     Returns:
-        The cells, and an error message if an unknown value can change the result. There are no
-        cells if the row says nothing, for example if it only continues the row above.
+        The cells, and an error message if an unknown value can change the result. The result is
+        None if the row says nothing, for example if it only continues the row above.
     """
     own_cells = [
         cell for column, cell in enumerate(cells) if column in used and type(cell) is not Merged
     ]
     if all(cell == "" for cell in own_cells):
-        return [], ""
+        return None
     plain: list[Any] = []
     unknown: dict[int, UnreadableCell] = {}
     for column, cell in enumerate(cells):
@@ -88,14 +93,14 @@ def settle(
     filled = {column: value for column, value in enumerate(plain) if column in used and value != ""}
     if _books_nothing(filled, unknown, used, amount):
         # Formulas are often copied down past the table, and a total is often a formula.
-        return (plain if filled else []), ""
-    return plain, _first_problem(unknown, headings)
+        return SettledRow(plain) if filled else None
+    return SettledRow(plain, _first_problem(unknown, headings))
 
 
-def _value_of(cell: Any, role: str | None, amount: str, *, is_literal: bool) -> Any:
+def _value_of(cell: Any, role: str | None, amount: str | None, *, is_literal: bool) -> Any:
     """Return what a cell means in a column with this role: a plain value or an `UnreadableCell`."""
     if type(cell) is Merged:
-        cell = _uncovered(cell, is_quantity=role in (amount, *_QUANTITIES))
+        cell = _uncovered(cell, is_quantity=role is not None and role in (amount, *_QUANTITIES))
     if type(cell) is str and cell in ERRORS and not is_literal:
         cell = error_cell(cell)
     if type(cell) is UnreadableCell and amount and role in DETAILS:
@@ -107,7 +112,7 @@ def _books_nothing(
     filled: Mapping[int, Any],
     unknown: Mapping[int, UnreadableCell],
     used: Mapping[int, str],
-    amount: str,
+    amount: str | None,
 ) -> bool:
     """Return whether a row is a total, or lacks a SKU or quantity whatever its unknown cells hold.
 
@@ -125,10 +130,10 @@ def _books_nothing(
     return "sku" not in stated_roles
 
 
-def _first_problem(unknown: Mapping[int, UnreadableCell], headings: Sequence[str]) -> str:
-    """Return the error message for the leftmost unknown cell, or "" if there is none."""
+def _first_problem(unknown: Mapping[int, UnreadableCell], headings: Sequence[str]) -> str | None:
+    """Return the error message for the leftmost unknown cell, if there is one."""
     if not unknown:
-        return ""
+        return None
     column = min(unknown)
     return Message(
         "column {heading!r:.60} {problem}",

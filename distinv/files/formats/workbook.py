@@ -30,7 +30,7 @@ _CP1252_TO_LATIN_1 = {
 """Maps characters back to their bytes. Python's own codec rejects five that calamine produces."""
 
 
-def sheets(path: Path, wanted: str | None, encoding: str | None, *, guess: bool) -> dict[str, Rows]:
+def sheets(path: Path, wanted: str | None, *, encoding: str | None, guess: bool) -> dict[str, Rows]:
     """Return the visible sheets by name, or only the `wanted` sheet.
 
     Raises InvalidRequest for an unreadable workbook, ConfigError if the `excel` extra is missing,
@@ -52,8 +52,16 @@ def sheets(path: Path, wanted: str | None, encoding: str | None, *, guess: bool)
         text = Message("cannot load {path!r}: {cause}", path=str(path), cause=str(error))
         raise StorageError(text) from None
     if lacks_code_page:
-        return {name: _recoded(chunks, encoding, guess) for name, chunks in loaded.items()}
-    return {name: partial(_rows, chunks, "") for name, chunks in loaded.items()}
+        return {name: _recoded(chunks, encoding, guess=guess) for name, chunks in loaded.items()}
+    return {name: Rows(partial(_rows, chunks)) for name, chunks in loaded.items()}
+
+
+def sheet_names(path: Path) -> list[str]:
+    """List the sheets without loading any: no sheet has an empty name, so all are offered."""
+    try:
+        return list(sheets(path, "", encoding=None, guess=True))
+    except AnswerNeeded as error:
+        return [choice.options["sheet"] for choice in error.questions[0].answers]
 
 
 def _chunks_by_sheet(path: Path, wanted: str | None) -> dict[str, list[bytes]]:
@@ -99,7 +107,7 @@ def _unreadable(path: Path, sheet: str, cause: str) -> InvalidRequest:
     return InvalidRequest(text)
 
 
-def _recoded(chunks: Sequence[bytes], encoding: str | None, guess: bool) -> Rows:
+def _recoded(chunks: Sequence[bytes], encoding: str | None, *, guess: bool) -> Rows:
     """Undo calamine's decoding of an Excel 95 sheet, and decode it by its real code page."""
     rows: list[loader.SheetRow] = [row for chunk in chunks for row in pickle.loads(chunk)]
     original_bytes: dict[str, bytes] = {}
@@ -109,22 +117,23 @@ def _recoded(chunks: Sequence[bytes], encoding: str | None, guess: bool) -> Rows
                 latin_1 = cell.translate(_CP1252_TO_LATIN_1)
                 original_bytes[cell] = latin_1.encode("latin-1", "replace")
     if not original_bytes:
-        return partial(_rows, chunks, "")
+        return Rows(partial(_rows, chunks))
     sample = b"\n".join(original_bytes.values()) + b"\n"
     encoding, note = legacy_encoding(sample, encoding, guess=guess)
     corrected = {text: data.decode(encoding) for text, data in original_bytes.items()}
     for _line, cells, *_flags in rows:
         cells[:] = [corrected.get(cell, cell) for cell in cells]
-    return partial(_rows, [pickle.dumps(rows)], note)
+    return Rows(partial(_rows, [pickle.dumps(rows)], note=note))
 
 
-def _rows(chunks: Sequence[bytes], note: str, heading: int, width: int) -> Iterator[CellRow]:
-    """Yield a sheet's rows below line `heading`. With `chunks` and `note` bound, it is a `Rows`."""
+def _rows(
+    chunks: Sequence[bytes], width: int | None, *, note: str | None = None
+) -> Iterator[CellRow]:
     for chunk in chunks:
         for line, cells, is_export, is_marked, is_hidden in pickle.loads(chunk):
-            if line <= heading:
-                continue
-            yield CellRow(line, cells, "", is_export, is_marked, note, is_hidden)
+            yield CellRow(
+                line, cells, quoted=is_export, marked=is_marked, note=note, hidden=is_hidden
+            )
 
 
 def _interpreter() -> str | None:

@@ -123,7 +123,7 @@ def write_rows(
     separator: str = ",",
     *,
     bom: bool = False,
-    title: str = "",
+    title: str | None = None,
 ) -> int:
     """Write the rows and return their number. The same rows always produce the same bytes.
 
@@ -210,7 +210,7 @@ def _is_xml(text: str) -> bool:
 
 
 def _write_workbook(
-    path: Path, columns: Sequence[str], rows: Iterable[Sequence[Any]], title: str
+    path: Path, columns: Sequence[str], rows: Iterable[Sequence[Any]], title: str | None
 ) -> int:
     """Write the rows as an xlsx workbook and return their number."""
     try:
@@ -234,7 +234,7 @@ def _write_workbook(
 
 
 def _write_sheet(
-    book: Any, columns: Sequence[str], rows: Iterable[Sequence[Any]], title: str
+    book: Any, columns: Sequence[str], rows: Iterable[Sequence[Any]], title: str | None
 ) -> int:
     """Add a sheet, and return its number of rows. Raises InvalidRequest rather than lose data."""
     sheet = book.add_worksheet()

@@ -63,7 +63,7 @@ class ShopExport:
 
     def __init__(self, content: bytes) -> None:
         self._text = _decode(content)
-        _, self._headings = next(_rows(self._text, width=0), (0, []))
+        _, self._headings = next(_rows(self._text, width=None), (0, []))
         system = _system_of(self._headings)
         self.web_shop = system.web_shop
         self._untracked = system.untracked
@@ -155,9 +155,9 @@ def _decode(content: bytes) -> str:
     return text
 
 
-def _rows(text: str, width: int) -> Iterator[tuple[int, list[str]]]:
+def _rows(text: str, width: int | None) -> Iterator[tuple[int, list[str]]]:
     """Yield the number and the cells of each row that is not empty."""
-    rows = parse_csv(io.StringIO(text, newline=""), ",", width, keeps_spaces=True)
+    rows = parse_csv(io.StringIO(text, newline=""), ",", width=width, keeps_spaces=True)
     for number, row in enumerate(rows, 1):
         if number > ROWS_MAX:
             raise InvalidRequest(

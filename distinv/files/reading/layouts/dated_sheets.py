@@ -3,8 +3,7 @@
 import re
 from pathlib import Path
 
-from distinv.errors import AnswerNeeded
-from distinv.files.formats.workbook import sheets
+from distinv.files.formats.workbook import sheet_names
 from distinv.files.words import MONTH_NAMES, words_for
 
 _NUMBERED_PERIOD = re.compile(
@@ -27,7 +26,7 @@ def other_periods(path: Path, sheet: str) -> tuple[str, ...]:
     pattern = _pattern_of(sheet)
     if not pattern:
         return ()
-    alike = [name for name in _sheet_names(path) if name != sheet and _pattern_of(name) == pattern]
+    alike = [name for name in sheet_names(path) if name != sheet and _pattern_of(name) == pattern]
     return tuple(alike)
 
 
@@ -55,11 +54,3 @@ def _pattern_of(sheet: str) -> list[str]:
     if not _NUMBERED_PERIOD.search(name) and _MONTHS_AND_DAYS.isdisjoint(words):
         return []
     return ["#" if word.isdigit() or word in _MONTHS_AND_DAYS else word for word in words]
-
-
-def _sheet_names(path: Path) -> list[str]:
-    """List the sheets without loading any: no sheet has an empty name, so all are offered."""
-    try:
-        return list(sheets(path, "", None, guess=True))
-    except AnswerNeeded as error:
-        return [answer.options["sheet"] for answer in error.questions[0].answers]

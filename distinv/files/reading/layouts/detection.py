@@ -56,7 +56,7 @@ def open_table(
             table.find_in_stock_key()
     else:
         sources = opening.candidates_of(path, content, options)
-        if all(next(rows(0, 0), None) is None for rows in sources.values()):
+        if all(next(rows.all_rows(), None) is None for rows in sources.values()):
             opening.finish_opening(table, path, content, "")
             return table  # The export of a quiet day may lack even the headings.
         table = find_heading_row(sources, table)

@@ -153,7 +153,7 @@ def _heading_questions(table: GuessedTable) -> list[Question]:
     A draft silently took the first answers to get this far, so the person has yet to see them.
     """
     if table.is_json:  # Two keys compete only if one object has both.
-        rows = islice(table.source(0, 0), _SAMPLED_ROWS)
+        rows = islice(table.source.all_rows(), _SAMPLED_ROWS)
         heading_sets = list(dict.fromkeys(tuple(row.cells) for row in rows))
     elif table.layout.heading_row:
         heading_sets = [tuple(table.headings)]

@@ -85,7 +85,7 @@ class GuessedTable(WatchedTable):
         heading = headings[position]
         if not words_for("time_or_quantity").matches(heading):
             return False
-        for row in islice(self.source(0, 0), HEADING_ROWS):
+        for row in islice(self.source.all_rows(), HEADING_ROWS):
             with suppress(LookupError):  # A title has fewer cells.
                 if is_time(tidied(str(row.cells[heading if self.is_json else position]))):
                     return True
@@ -93,7 +93,7 @@ class GuessedTable(WatchedTable):
 
     def find_date_key(self) -> None:
         """Read the first JSON key with dates as the day of the receipts."""
-        objects = [row.cells for row in islice(self.source(0, 0), HEADING_ROWS)]
+        objects = [row.cells for row in islice(self.source.all_rows(), HEADING_ROWS)]
         keys = list(max(objects, key=len, default=()))[:COLUMNS_MAX]  # These stand in for headings.
         rows = [[cells.get(key) for key in keys] for cells in objects]
         if found := find_date(self.find_columns(keys), rows):
@@ -101,13 +101,15 @@ class GuessedTable(WatchedTable):
 
     def find_in_stock_key(self) -> None:
         """Read a JSON key such as `in_stock` if it has quantities, and no object has another."""
-        first = next(self.source(0, 0), None)
+        first = next(self.source.all_rows(), None)
         key = next(filter(says_in_stock, first.cells if first else ()), None)
         if key is None:
             return
-        key_sets = {tuple(row.cells)[:COLUMNS_MAX] for row in self.source(0, 0)}
+        key_sets = {tuple(row.cells)[:COLUMNS_MAX] for row in self.source.all_rows()}
         if all("on_hand" in self.find_columns(keys).missing for keys in sorted(key_sets)):
-            self.reads_in_stock = are_stock_figures(row.cells.get(key) for row in self.source(0, 0))
+            self.reads_in_stock = are_stock_figures(
+                row.cells.get(key) for row in self.source.all_rows()
+            )
 
     def suggest(self, columns: Columns) -> Layout:
         """Return the layout for these columns, and record which of its roles are guesses."""

@@ -69,7 +69,7 @@ def _by_known_headings(sources: Mapping[str, Rows], blank: GuessedTable) -> Gues
     errors_by_width: dict[int, InvalidRequest] = {}
     for name, source in sources.items():
         with_rows = evolve(blank, source=source)
-        for row in islice(source(0, 0), HEADING_ROWS):
+        for row in islice(source.all_rows(), HEADING_ROWS):
             headings = opening.headings_in(row)
             try:
                 columns = with_rows.find_columns(headings)
@@ -113,10 +113,11 @@ def is_unsplit(table: Table, sources: Mapping[str, Rows]) -> bool:
     """
     if table.layout.format != "csv" or len(table.headings) > 1 or "sku" not in table.columns.cells:
         return False
+    assert table.heading_line is not None
     for separator, source in sources.items():
         if source is table.source:
             continue
-        rows = source(table.heading_line, 1)
+        rows = source.rows_below(table.heading_line, width=1)
         if separator in table.headings[0]:
             if any(len(row.cells) > 1 for row in rows):
                 return True
@@ -173,6 +174,7 @@ def _check_no_rows_between(upper: Table, lower: Table) -> None:
     """Raise InvalidRequest if the upper of two heading rows has data, which would be lost."""
     if _role_count(upper) <= 1:  # This is a title such as "Items".
         return
+    assert lower.heading_line is not None
     for row in upper.cell_rows():
         if row.line >= lower.heading_line:
             return
@@ -214,7 +216,7 @@ def _widest_first_row(sources: Mapping[str, Rows]) -> tuple[Rows, CellRow]:
     """
     first_rows = {}
     for name, source in sources.items():
-        if (row := next(source(0, 0), None)) is not None:
+        if (row := next(source.all_rows(), None)) is not None:
             first_rows[name] = row
     widest = max(first_rows, key=lambda name: len(first_rows[name].cells))
     return sources[widest], first_rows[widest]
@@ -259,7 +261,7 @@ def _by_likeliest_headings(sources: Mapping[str, Rows], blank: GuessedTable) -> 
 
     A draft is returned without those columns, for a person to complete.
     """
-    tops = {name: list(islice(rows(0, 0), 2 * HEADING_ROWS)) for name, rows in sources.items()}
+    tops = {name: list(islice(rows.all_rows(), 2 * HEADING_ROWS)) for name, rows in sources.items()}
     source_name = max(tops, key=lambda name: _likeness_to_table(tops[name]))
     rows = tops[source_name]
     indexes = range(min(len(rows), HEADING_ROWS))
@@ -278,7 +280,7 @@ def _by_likeliest_headings(sources: Mapping[str, Rows], blank: GuessedTable) -> 
         columns.headings = labels_of([""] * len(headings))
     layout = evolve(blank.layout, heading_row=line)
     source = sources[source_name]
-    return evolve(blank, layout=layout, source=source, columns=columns, heading_line=line)
+    return evolve(blank, layout=layout, source=source, columns=columns, heading_line=line or None)
 
 
 def _likeness_to_table(rows: Sequence[CellRow]) -> tuple[int, int]:

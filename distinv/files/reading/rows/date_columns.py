@@ -25,7 +25,7 @@ _TIME_WORDS = 5
 def cells_of(table: Table, column: TimeColumn) -> Iterator[tuple[int, str]]:
     """Iterate over the number and the written time of every line."""
     if table.kind != "orders":
-        return ((row.line, column.cell_in(row)) for row in _raw_rows(table))
+        return ((row.line, column.cell_in(row)) for row in table.source_rows())
     # The dates of orders are needed several times, and each pass parses the whole file.
     if column.key not in table.dates.time_cells:
         _keep_cells(table, [column, *_shipping_columns(table)])
@@ -50,7 +50,7 @@ def _keep_cells(table: Table, columns: Iterable[TimeColumn]) -> None:
     missing = {column.key: column for column in columns if column.key not in table.dates.time_cells}
     kept: list[tuple[TimeColumn, list[str]]] = [(column, []) for column in missing.values()]
     lines = array("q")
-    for row in _raw_rows(table):
+    for row in table.source_rows():
         lines.append(row.line)
         for column, texts in kept:
             cell = column.cell_in(row)
@@ -119,7 +119,7 @@ def _samples(table: Table) -> dict[int | str, list[str]]:
     A few cells show whether a column holds dates, and testing all would slow every import.
     """
     samples: dict[int | str, list[str]] = defaultdict(list)
-    rows = _raw_rows(table)
+    rows = table.source_rows()
     for row in islice(rows, _SAMPLE_ROWS):
         for place in row.cells if table.is_json else range(len(table.headings)):
             texts = samples[place]
@@ -159,8 +159,3 @@ def _are_mostly(test: Callable[[str], bool], texts: list[str]) -> bool:
 def _is_bare_day(text: str) -> bool:
     """Return whether a date lacks a time of day, which shows in that one can be appended."""
     return is_time(f"{text} 00:00")
-
-
-def _raw_rows(table: Table) -> Iterator[CellRow]:
-    """Return the rows below the headings. Unlike `cell_rows`, this needs no known JSON keys."""
-    return table.source(table.heading_line, len(table.headings))

@@ -66,20 +66,20 @@ def finish_opening(table: Table, path: Path, content: Content, name: str) -> Non
     """Complete a table whose headings are known. `name` is its sheet or its separator."""
     expected_sheet = table.layout.sheet or ""
     _record_format(table, path, content, name)
-    is_workbook = not content.encoding
-    if is_workbook and "location" in table.wanted.all:
+    if content.is_workbook and "location" in table.wanted.all:
         _locate_sheet(table, name, expected_sheet)
     table.digest = content.digest[:16]
     if table.is_json:
+        assert content.encoding is not None
         role_of = lru_cache(COLUMNS_MAX)(table.role_of)
         rows = json_rows(path, content.encoding, role_of, table.inherit)
         table.source = _flattened(rows, table) if table.wanted.amount else rows
         table.is_literal = True
-    elif table.heading_line:
-        top_rows = takewhile(lambda row: row.line <= table.heading_line, table.source(0, 0))
+    elif (heading_line := table.heading_line) is not None:
+        top_rows = takewhile(lambda row: row.line <= heading_line, table.source.all_rows())
         *table.above, heading_row = top_rows
-        _account_for_rows_above(table)
-        _recognize_export(table, heading_row, content.encoding)
+        _account_for_rows_above(table, heading_line)
+        _recognize_export(table, heading_row, content)
         # Each sheet has its own import id. Ids must never change, or a file would be booked again.
         if name not in SEPARATORS and not table.has_scans:
             table.digest = hashlib.sha256(f"{content.digest} {name}".encode()).hexdigest()[:16]
@@ -99,47 +99,48 @@ def _record_format(table: Table, path: Path, content: Content, name: str) -> Non
         layout = evolve(layout, encoding=table.options.encoding)
     elif _is_worth_saving(content.encoding, path):
         layout = evolve(layout, encoding=content.encoding)
-    if name and content.encoding:
+    if name and not content.is_workbook:
         layout = evolve(layout, separator=name)
     elif name:
         layout = evolve(layout, sheet=name)
     table.layout = evolve(layout, heading_row=table.heading_line or layout.heading_row)
 
 
-def _is_worth_saving(encoding: str, path: Path) -> bool:
+def _is_worth_saving(encoding: str | None, path: Path) -> bool:
     """Return whether a file's encoding would help to read the next file from its source."""
-    if not encoding or encoding.startswith(("utf-8-", "utf-16", "utf-32")):
+    if encoding is None or encoding.startswith(("utf-8-", "utf-16", "utf-32")):
         return False  # A workbook or a byte-order mark speaks for itself.
     return encoding != "utf-8" or not is_valid(path, "ascii")  # ASCII fits most encodings.
 
 
-def _recognize_export(table: Table, heading_row: CellRow, encoding: str) -> None:
+def _recognize_export(table: Table, heading_row: CellRow, content: Content) -> None:
     """Take the values literally if a program wrote the file in distinv's own format.
 
     An export must import unchanged, even if a SKU such as `'007` looks as if it needed cleaning.
     """
     # When distinv writes CSV for spreadsheets, it adds a byte-order mark and escapes some cells, so
     # the values in such a file must not be taken literally.
-    if not heading_row.quoted or encoding not in ("utf-8", "") or table.has_scans:
+    has_export_encoding = content.is_workbook or content.encoding == "utf-8"
+    if not heading_row.quoted or not has_export_encoding or table.has_scans:
         return
-    table.is_export = is_exported(table.headings, is_workbook=not encoding)
+    table.is_export = is_exported(table.headings, is_workbook=content.is_workbook)
     common_elsewhere = {"date"} if table.kind == "orders" else {"lot", "status"}
     own_headings = set(table.wanted.all) - common_elsewhere
     table.is_literal = table.is_export or set(table.headings) <= own_headings
-    if table.is_literal and encoding:
+    if table.is_literal and not content.is_workbook:
         table.source = _with_formulas_unwrapped(table.source)
 
 
 def _with_formulas_unwrapped(source: Rows) -> Rows:
     """Restore the texts that a plain CSV export has kept a spreadsheet from running."""
 
-    def rows(heading: int, width: int) -> Iterator[CellRow]:
-        for row in source(heading, width):
+    def rows(width: int | None) -> Iterator[CellRow]:
+        for row in source.all_rows(width=width):
             if '="' in "".join(row.cells):  # This test only saves time.
                 row = replace(row, cells=list(map(unwrapped_formula, row.cells)))
             yield row
 
-    return rows
+    return Rows(rows)
 
 
 def _locate_sheet(table: Table, sheet: str, expected_sheet: str) -> None:
@@ -160,14 +161,14 @@ def _locate_sheet(table: Table, sheet: str, expected_sheet: str) -> None:
         )
 
 
-def _account_for_rows_above(table: Table) -> None:
+def _account_for_rows_above(table: Table, heading_line: int) -> None:
     """Report the rows above the headings. Raises InvalidRequest if they are another table."""
     if not table.above:
         return
     sku_heading = heading_of(table.heading_for("sku"))
     for upper, lower in pairwise(table.above):
         if _starts_table(upper, lower) and sku_heading in map(heading_of, upper.cells):
-            raise above_headings(lower.line, table.heading_line)
+            raise above_headings(lower.line, heading_line)
     lines = ", ".join([str(row.line) for row in table.above])
     text = " ".join(map(str, table.above[0].cells)).strip()
     table.notes.append(
@@ -211,8 +212,8 @@ def _flattened(source: Rows, table: Table) -> Rows:
     """
     is_nested = lru_cache(COLUMNS_MAX)(table.is_nested)
 
-    def rows(heading: int, width: int) -> Iterator[CellRow]:
-        for row in source(heading, width):
+    def rows(width: int | None) -> Iterator[CellRow]:
+        for row in source.all_rows(width=width):
             if row.problem or dict not in map(type, row.cells.values()):
                 yield row
                 continue
@@ -226,7 +227,7 @@ def _flattened(source: Rows, table: Table) -> Rows:
             has_clashing_keys = len(cells) < len(pairs)  # Flattening would lose a value.
             yield row if has_clashing_keys else CellRow(row.line, cells)
 
-    return rows
+    return Rows(rows)
 
 
 JSON_START = re.compile(r"\s*(\[\s*)?\{\s*\"|\s*\[\s*\]")
@@ -235,7 +236,7 @@ _MARKUP = re.compile(r"\s*<(!doctype|html|table|\?xml|meta|head)", re.IGNORECASE
 
 def format_of(path: Path, content: Content, given: str | None) -> str:
     """Return `csv`, `json` or `xlsx`, based on the `given` format, content and file name."""
-    if not content.encoding:
+    if content.is_workbook:
         if given not in (None, "xlsx"):
             raise InvalidRequest(
                 Message(
@@ -273,8 +274,8 @@ def candidates_of(path: Path, content: Content, options: ImportOptions) -> dict[
 
     The right one is not known until the caller has looked for the headings in each.
     """
-    if not content.encoding:
-        return sheets(path, options.sheet, options.encoding, guess=options.guess)
+    if content.encoding is None:
+        return sheets(path, options.sheet, encoding=options.encoding, guess=options.guess)
     separators = options.separator or SEPARATORS
     marked = re.match(r'\ufeff?"?sep=([^"\r\n\0])', content.start)  # Excel's convention
     if marked is not None and options.separator is None:

@@ -36,10 +36,10 @@ class Row(msgspec.Struct, frozen=True, gc=False):
     line: int
     values: dict[str, Any]
     """Non-empty values by column name. CSV values are always strings."""
-    problem: str = ""
-    """Reason why the row is invalid, or empty. `values` still holds whatever could be parsed."""
-    skip: str = ""
-    """Reason why the row has no effect, such as "whose stock is not tracked", or empty."""
+    problem: str | None = None
+    """Reason why the row is invalid, if it is. `values` still holds whatever could be parsed."""
+    skip: str | None = None
+    """Reason why the row has no effect, such as "whose stock is not tracked"."""
 
 
 class Lot(msgspec.Struct, frozen=True, gc=False):
@@ -140,8 +140,8 @@ class RowReader:
         """Return the cells that the skip rules test, by their labels."""
         return {label: str(cells[position]).strip() for label, position in self._tested.items()}
 
-    def apply(self, rule: SkipRule, cells: Sequence[Any], values: dict[str, Any]) -> str:
-        """Apply a matching rule. Return why the row is skipped, or "". Raises InvalidRequest."""
+    def apply(self, rule: SkipRule, cells: Sequence[Any], values: dict[str, Any]) -> str | None:
+        """Apply a matching rule. Return why the row is skipped, if it is. Raises InvalidRequest."""
         if rule.action == "skip":
             return _reason_of(rule)
         if rule.action == "reject":
@@ -152,10 +152,10 @@ class RowReader:
         else:
             next_positions = self.columns.cells.get(amount, ())[1:]
             values[amount] = _first(cells, next_positions)
-        return ""
+        return None
 
-    def problem(self, cells: Sequence[Any]) -> str:
-        """Return an error message if a row does not fit the headings, or else ""."""
+    def problem(self, cells: Sequence[Any]) -> str | None:
+        """Return an error message if a row does not fit the headings."""
         width = len(self.headings)
         layout = self.layout
         # Empty surplus cells are harmless, unless a split number has pushed them there.
@@ -179,7 +179,7 @@ class RowReader:
                 role=role_name(self.missing[0]),
                 keys=", ".join(self.headings),
             )
-        return ""
+        return None
 
     def stray(self, cells: Sequence[Any]) -> str:
         """Return the first text in a column without a heading. Digits may be row numbers.

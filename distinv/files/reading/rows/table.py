@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from distinv._util.messages import Message, text_of
 from distinv.errors import InvalidRequest
 from distinv.files.formats.cell_formats import NumberFormat, clean, is_blank, is_total
-from distinv.files.formats.cells import COLUMNS_MAX, CellRow, Rows
+from distinv.files.formats.cells import COLUMNS_MAX, NO_ROWS, CellRow, Rows
 from distinv.files.formats.export_columns import is_exported
 from distinv.files.formats.marked_cells import settle
 from distinv.files.questions import answer, asking
@@ -47,13 +47,13 @@ class Table:
     wanted: Wanted
     options: ImportOptions
     locations: Sequence[str]
-    source: Rows = lambda *_: iter(())
+    source: Rows = NO_ROWS
     columns: Columns = Factory(lambda self: Columns([], self.wanted), takes_self=True)
     """For JSON, the headings are all keys seen so far, and the positions are in each reader."""
     number_format: NumberFormat = field(init=False)
     given_layout: Layout | None = None
     """The layout that was passed to the import, with the options applied."""
-    heading_line: int = 0
+    heading_line: int | None = None
     above: list[CellRow] = field(factory=list)
     """The rows above the headings."""
     repeated_headings: set[int] = field(factory=set)
@@ -163,9 +163,15 @@ class Table:
         """Return whether a column's role is open to a question, because nobody chose it."""
         return label in self.guessed_roles
 
+    def source_rows(self) -> Iterator[CellRow]:
+        """Return the rows below the headings. Unlike `cell_rows`, this needs no known JSON keys."""
+        if self.heading_line is None:
+            return self.source.all_rows(width=len(self.headings))
+        return self.source.rows_below(self.heading_line, width=len(self.headings))
+
     def cell_rows(self) -> Iterator[CellRow]:
         """Yield the raw rows, with their cells aligned to `headings`."""
-        for row in self.source(self.heading_line, len(self.headings)):
+        for row in self.source_rows():
             if self.is_json:
                 values = [row.cells.get(name) for name in self.headings]
                 row = CellRow(row.line, ["" if value is None else value for value in values])
@@ -246,7 +252,7 @@ class Table:
         values = reader.values(cells)
         self._tidy(values, reader, cells)
         problem = self._problem_in(values, reader)
-        skip = ""
+        skip = None
         try:
             if layout.grouped or layout.sku_format != "cell":
                 corrections.complete(values, layout)
@@ -267,7 +273,7 @@ class Table:
             values.setdefault("location", layout.location)
         if layout.scans and "sku" in values:
             values[self.wanted.amount] = 1
-        return Row(line, values, problem, "" if problem else skip)
+        return Row(line, values, problem, None if problem else skip)
 
     def _name_of(
         self, reader: RowReader, cells: Sequence[Any], values: Mapping[str, Any]
@@ -344,7 +350,7 @@ class Table:
         text = Message("column {label!r:.60} is not in the layout", label=label)
         return Question("column", label, text, (ignore(label), *answers))
 
-    def _lines(self) -> Iterator[tuple[CellRow, RowReader, Sequence[Any], str]]:
+    def _lines(self) -> Iterator[tuple[CellRow, RowReader, Sequence[Any], str | None]]:
         """Yield each raw row with its reader, a cell for each heading, and its problem."""
         reader = RowReader(self.columns, self.layout)
         reader_of = lru_cache(READERS_MAX)(self._reader_of)  # Each JSON object has its own keys.
@@ -353,16 +359,19 @@ class Table:
         has_stray_text = False
         for row in self._noted_rows():
             cells = row.cells
-            unreadable = ""
+            unreadable = None
             if is_json:
                 reader = reader_of(tuple(cells))
                 cells = ["" if cell is None else cell for cell in cells.values()]
             if row.marked:  # A workbook has errors, formulas or merged cells in this row.
-                cells, unreadable = settle(
-                    cells, self.headings, essential, self.wanted.amount, is_literal=self.is_literal
+                amount = self.wanted.amount or None
+                settled = settle(
+                    cells, self.headings, essential, amount, is_literal=self.is_literal
                 )
-                if not cells:
+                if settled is None:
                     continue
+                cells = settled.cells
+                unreadable = settled.problem
             if cells and cells == reader.headings:
                 self.repeated_headings.add(row.line)
                 continue  # The headings are repeated on each printed page.
@@ -375,7 +384,7 @@ class Table:
 
     def _noted_rows(self) -> Iterator[CellRow]:
         """Yield the raw rows below the headings, and record what they show about the file."""
-        for row in self.source(self.heading_line, len(self.headings)):
+        for row in self.source_rows():
             if not row.quoted:
                 self.is_export = False  # A spreadsheet resaved the file and may have mangled SKUs.
             if row.note and row.note not in self.notes:
@@ -406,8 +415,8 @@ class Table:
             if variants and self._lack_of(values) not in ("sku", "total"):
                 values["sku"] = "-".join([str(values["sku"]), *variants])
 
-    def _problem_in(self, values: Mapping[str, Any], reader: RowReader) -> str:
-        """Return an error message if the location or the sign of a row is unclear, or else ""."""
+    def _problem_in(self, values: Mapping[str, Any], reader: RowReader) -> str | None:
+        """Return an error message if the location or the sign of a row is unclear."""
         expects_location = reader.layout.needs_location and not self.is_literal
         lacks_location = expects_location and "location" not in values
         if lacks_location and self._any_line_has_location() and not self._lack_of(values):
@@ -415,7 +424,7 @@ class Table:
         only_subtracts = "subtract" in values and self.wanted.amount not in reader.columns.cells
         if only_subtracts and is_negative(values["subtract"]):
             return Message("a quantity to subtract cannot be negative")
-        return ""
+        return None
 
     def _any_line_has_location(self) -> bool:
         """Return whether the location column is in use. The first call may read the whole file.
@@ -534,7 +543,7 @@ def _modify(row: Row, values: dict[str, Any], corrections: Corrections, layout: 
     if row.problem or row.skip:
         return row
     try:
-        skip = corrections.modify(values, layout)
+        skip = corrections.modify(values, layout) or None
     except InvalidRequest as error:
         return Row(row.line, row.values, problem=text_of(error))
     return Row(row.line, row.values, skip=skip)

@@ -45,7 +45,7 @@ def find_headings(table: Table, sources: Mapping[str, Rows]) -> str:
     layout = table.layout
     candidates = []
     for name, rows in sources.items():
-        for row in islice(rows(0, 0), layout.heading_row + HEADING_ROWS):
+        for row in islice(rows.all_rows(), layout.heading_row + HEADING_ROWS):
             if not layout.heading_row:
                 table.source = rows
                 _take_headings_from_layout(table)

@@ -48,7 +48,7 @@ def _choose_again(path: Path, table: Table, saved: str) -> dict[str, Rows]:
 def _load(path: Path, table: Table, sheet: str | None) -> dict[str, Rows]:
     """Load one sheet, or all visible ones. Only very old workbooks need the encoding."""
     encoding = table.options.encoding or table.layout.encoding
-    return sheets(path, sheet, encoding, guess=table.options.guess)
+    return sheets(path, sheet, encoding=encoding, guess=table.options.guess)
 
 
 def _check_replaceable(sheet: str, visible: Mapping[str, Rows], table: Table) -> None:
@@ -90,7 +90,7 @@ def _check_not_superseded(path: Path, table: Table, sheet: str) -> None:
 
 def _has_data(rows: Rows, table: Table) -> bool:
     """Return whether a sheet has importable rows. Notes or an empty template raise no question."""
-    top = list(islice(rows(0, 0), table.layout.heading_row + HEADING_ROWS + 1))
+    top = list(islice(rows.all_rows(), table.layout.heading_row + HEADING_ROWS + 1))
     if not table.layout.heading_row:
         return any(len(row.cells) == len(table.layout.columns) for row in top)
     return any(_has_required_headings(row, table) for row in top[:-1])
