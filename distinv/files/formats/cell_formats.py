@@ -65,8 +65,8 @@ _DAMAGES = {
 }
 
 
-def describe_damage(code: str) -> str:
-    """Return advice if a spreadsheet appears to have mangled this SKU, or else an empty string."""
+def describe_damage(code: str) -> str | None:
+    """Return advice if a spreadsheet appears to have mangled this SKU."""
     for damage, pattern in _DAMAGES.items():
         if pattern.fullmatch(code):
             return Message(
@@ -74,7 +74,7 @@ def describe_damage(code: str) -> str:
                 "again, and save the file.",
                 damage=damage,
             )
-    return ""
+    return None
 
 
 _ZEROS = re.compile(r"(\d+)(\.0+)?")
@@ -195,7 +195,7 @@ class NumberFormat:
 
     def __init__(self, given: str | None) -> None:
         self.given = given
-        self.expected = ""
+        self.expected: str | None = None
         """The layout's mark. A file that contradicts it makes `1,250` ambiguous again."""
         self.needs_own_mark = False
         """Whether `expected` is too uncertain to settle `1,250` in a file that shows no mark."""
@@ -221,18 +221,18 @@ class NumberFormat:
         self._price_marks.update([found[1] for found in map(_PRICE.fullmatch, texts) if found])
 
     @property
-    def decimal(self) -> str:
-        """The decimal separator, or empty if it is unknown. Quantities outweigh prices."""
+    def decimal(self) -> str | None:
+        """The decimal separator, or None if it is unknown. Quantities outweigh prices."""
         if self.given:
             return self.given
         marks = self._quantity_marks or self._price_marks
         if not marks and self.needs_own_mark:
-            return ""
+            return None
         if not self._quantity_marks and self.expected in marks:
             return self.expected  # Prices with both marks do not contradict the layout.
         if self.expected:
             marks = marks | {self.expected}
-        return min(marks) if len(marks) == 1 else ""
+        return min(marks) if len(marks) == 1 else None
 
     @property
     def prices_mislead(self) -> bool:

@@ -204,7 +204,7 @@ class FirstPass:
         if choice == "skip" or (self._is_from_shop and not has_goods):
             raise NothingToDo(_NO_SKU)
         if choice is None and has_goods and (name or self._is_from_shop):
-            raise asking(ask_about_missing_skus(name, may_skip=self._is_from_shop))
+            raise asking(ask_about_missing_skus(name or None, may_skip=self._is_from_shop))
         if choice == "name" and has_goods:
             raise InvalidRequest(Message("this line has neither a SKU nor a name; enter one"))
 
@@ -249,7 +249,7 @@ class FirstPass:
         self.tally.reject_for(row.line, error)
         if self._adds_up or self.kind.count:
             sku = str(row.values.get("sku", ""))
-            location = str(row.values.get("location", "")) or self.kind.location
+            location = str(row.values.get("location", "")) or self.kind.location or ""
             self.invalid.append(((sku, location), row.line))
         if not self._unreadable and not isinstance(error, AnswerNeeded):
             text = Message("line {line}: {cause}", line=row.line, cause=text_of(error))

@@ -119,7 +119,7 @@ class Import(ABC):
         # Without a default, a row that names no location raises an error instead of going to
         # `main`. A stocktake has a location of its own, and a delivery may take its record's.
         if run.upload.needs_locations and kind.name not in ("count", "receive"):
-            kind = evolve(kind, location="")
+            kind = evolve(kind, location=None)
         self.kind = kind
         self.listed = ListedStock(backend, table, kind)
         self._run = run
@@ -488,7 +488,7 @@ class Import(ABC):
             largest_changes=self.figures.largest_changes(),
             new_shortfalls=shortfalls,
             columns=self._table.meanings,
-            layout=self._table.used_layout(self._units.in_units),
+            layout=self._table.used_layout(in_units=self._units.in_units),
             unconfirmed=tuple(self._table.unconfirmed),
             doubts=tuple(self._table.doubts),
             questions=tuple(self.tally.questions.values()),

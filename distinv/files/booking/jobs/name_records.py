@@ -34,6 +34,7 @@ def records_of(names: Names, skus_by_name: Mapping[str, str]) -> dict[str, NameR
         if code not in named:
             attributes[NEW_SKU] = code
         elif name := names.file_names.identified.get(code):
+            assert name.shop_id is not None
             attributes[SHOP_ID] = name.shop_id
         new_name = names.renamed[code][: LIMITS.name_chars] if code in names.renamed else None
         records[skus_by_name.get(code, code)] = NameRecord(attributes, new_name)

@@ -33,7 +33,7 @@ from distinv.files.booking.orders.sending import REJECTIONS, OrderSender
 from distinv.files.booking.orders.sightings import Sightings
 from distinv.files.booking.orders.waves import in_waves, references_of, scarce_skus
 from distinv.files.reading.rows.departures import Departures
-from distinv.files.reading.rows.import_rows import WAITING, ImportRow, key_of
+from distinv.files.reading.rows.import_rows import NO_LINE, WAITING, ImportRow, key_of
 from distinv.files.reading.rows.spans import Span
 from distinv.files.reading.rows.table import Table
 from distinv.inventory.protocol.level_key import LevelKey
@@ -229,7 +229,7 @@ class OrderBooking:
             return row
         counts = self._job.preview.counts
         is_counted = await counts.contains_booked(key_of(row), back.seq, back.sold_us)
-        return ImportRow(0, row.sku, row.location, 0 if is_counted else row.quantity)
+        return ImportRow(NO_LINE, row.sku, row.location, 0 if is_counted else row.quantity)
 
     def _prepare_cancellations(self) -> None:
         """Keep the cancelled orders that can be recorded, and say in the report what happens."""
@@ -499,7 +499,8 @@ def _rows_to_load(plan: OrderPlan) -> list[ImportRow]:
     rows = [*plan.dated_sale(), *plan.moved_back()]
     if plan.reserving:
         rows += [
-            ImportRow(0, *level) for level in plan.reserving.units | plan.reserving.units_before
+            ImportRow(NO_LINE, *level)
+            for level in plan.reserving.units | plan.reserving.units_before
         ]
     return rows
 

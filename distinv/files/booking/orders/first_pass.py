@@ -291,4 +291,4 @@ def _is_negative(row: ImportRow) -> bool:
     """Return whether an ordered quantity is negative, even if its text is not parsed yet."""
     if row.column:
         return False  # The sign of a returned or cancelled quantity means nothing.
-    return row.quantity < 0 or bool(_MINUS.search(row.written))
+    return row.quantity < 0 or bool(row.written and _MINUS.search(row.written))

@@ -55,7 +55,7 @@ from distinv.files.booking.stock.kits import rows_of_parts
 from distinv.files.booking.stock.names import Problem, lacking_right
 from distinv.files.formats.cell_formats import is_total
 from distinv.files.questions import answer
-from distinv.files.reading.rows.import_rows import ImportRow, NothingToDo, key_of
+from distinv.files.reading.rows.import_rows import ImportRow, NothingToDo, Stage, key_of
 from distinv.files.words import TOTALS, status_key
 from distinv.import_report import ImportReport
 from distinv.inventory.protocol.level_key import LevelKey
@@ -632,9 +632,9 @@ class OrderImport(Import):
 
 
 @lru_cache(256)
-def _at_stage(mark: DocumentMark, stage: str) -> DocumentMark:
+def _at_stage(mark: DocumentMark, stage: Stage | None) -> DocumentMark:
     """Most rows have one of a few marks, and copying one takes longer than finding it."""
-    return mark._replace(stage=stage)
+    return mark._replace(stage=stage or "")
 
 
 def _newly_waiting(order: FileOrder, plan: OrderPlan) -> list[ImportRow]:

@@ -15,7 +15,7 @@ from distinv.files.booking.history.backorders import WaitingMemo, WaitingOrder
 from distinv.files.booking.history.quantities import are_equal, by_sku, units_of
 from distinv.files.booking.orders.reversals import BookedOperation
 from distinv.files.booking.orders.verdicts import Role, Status
-from distinv.files.reading.rows.import_rows import ImportRow
+from distinv.files.reading.rows.import_rows import NO_LINE, ImportRow
 from distinv.files.reading.rows.spans import Span
 from distinv.files.words import words_for
 from distinv.inventory.protocol import causes
@@ -260,7 +260,7 @@ class TakeBack(NamedTuple):
         elif self.is_correction:
             about = Metadata(occurred=self.sold_us)
         quantity = -self.quantity if self.adds_stock else 0
-        return ImportRow(0, self.sku, self.location, quantity, about=about)
+        return ImportRow(NO_LINE, self.sku, self.location, quantity, about=about)
 
 
 class Reserving(Struct, frozen=True):

@@ -73,8 +73,8 @@ class Repetitions:
         """
         by_column = Counter[str]()
         for row in listing:
-            by_column[row.column] += row.quantity
-        not_cancelled = by_column[""]
+            by_column[row.column or "quantity"] += row.quantity
+        not_cancelled = by_column["quantity"]
         ordered = not_cancelled + by_column["cancelled_quantity"]
         returned = by_column["returned_quantity"]
         times = sorted([row.about.occurred_at_us or 0 for row in listing])

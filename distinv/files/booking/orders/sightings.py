@@ -20,7 +20,7 @@ from distinv.files.booking.orders.importing import OrderImport
 from distinv.files.booking.orders.order import OrderPlan
 from distinv.files.booking.orders.sending import OrderSender
 from distinv.files.questions import answer, asking
-from distinv.files.reading.rows.import_rows import ImportRow
+from distinv.files.reading.rows.import_rows import NO_LINE, ImportRow
 from distinv.files.reading.rows.spans import OPEN, ORDER_OF, USUAL_WAIT_US, Span
 from distinv.files.reading.rows.table import Table
 from distinv.inventory.protocol.commands import Metadata
@@ -119,7 +119,7 @@ class Sightings:
         time_us = None if span.end_us == OPEN else span.end_us
         about = Metadata(reference=order.reference, occurred=time_us)
         return [
-            ImportRow(0, sku, location, units, about=about, day=order.memo.day)
+            ImportRow(NO_LINE, sku, location, units, about=about, day=order.memo.day)
             for (sku, location), units in order.units.items()
         ]
 

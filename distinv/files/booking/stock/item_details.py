@@ -24,7 +24,7 @@ from distinv.files.booking.stock.names import Names, ignoring, scan_items
 from distinv.files.booking.stock.units import NEW_ITEM, UnitConverter
 from distinv.files.formats.barcode_cells import barcodes_in
 from distinv.files.formats.cell_formats import is_blank
-from distinv.files.reading.rows.import_rows import ImportRow, amount_of
+from distinv.files.reading.rows.import_rows import ImportRow, UnreadNumber, amount_of
 from distinv.files.reading.rows.row_reader import Row
 from distinv.files.reading.rows.table import Table
 from distinv.inventory.protocol.barcodes import codes_of, normal_form
@@ -241,12 +241,13 @@ class ItemDetails:
         quantities = []
         for cells in rows:
             try:
-                quantity, written = amount_of(cells.reorder_point, "reorder_point")
+                amount = amount_of(cells.reorder_point, "reorder_point")
             except InvalidRequest as error:
                 self._report_invalid(cells.line, "reorder_point", error)
                 continue
-            self._table.number_format.note(written)  # The number may reveal the decimal mark.
-            quantities.append(ImportRow(cells.line, cells.sku, "", quantity, written, cells.unit))
+            if isinstance(amount, UnreadNumber):  # The number may reveal the decimal mark.
+                self._table.number_format.note(amount.text)
+            quantities.append(ImportRow(cells.line, cells.sku, unit=cells.unit).with_amount(amount))
         return quantities
 
     def _report_invalid(self, line: int, role: str, error: InvalidRequest) -> None:

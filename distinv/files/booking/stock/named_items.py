@@ -25,7 +25,7 @@ class FileNames:
     def __init__(self) -> None:
         self.of_codes: dict[str, str] = {}
         """The first name of each SKU that the file states."""
-        self.products: dict[str, str] = {}
+        self.products: dict[str, str | None] = {}
         """The product of each SKU that was made from a name."""
         self.identified: dict[str, RowName] = {}
         """The first name of each code, if it has a `shop_id`."""
@@ -89,7 +89,7 @@ class NamedItems:
         """Return the items that a list has recorded with this id, and has given no SKU since."""
         return [sku for sku in self._by_shop_id.get(shop_id, []) if sku in self._without_new_sku]
 
-    def candidates(self, code: str, name: str) -> list[str]:
+    def candidates(self, code: str, name: str | None) -> list[str]:
         """Return the items that were created before their product got the SKU `code`."""
         if code in self._by_new_sku:
             return self._by_new_sku[code]

@@ -122,9 +122,10 @@ class Names:
             if code in self.file_names.products:
                 skus = named.with_name(code)
             else:
-                skus = named.candidates(code, self.file_names.of_codes.get(code, ""))
+                skus = named.candidates(code, self.file_names.of_codes.get(code))
             if not skus and (name := self.file_names.identified.get(code)):
                 # If the file also lists that item, the id has gone to another product.
+                assert name.shop_id is not None
                 skus = [sku for sku in named.before_renaming(name.shop_id) if sku not in self.items]
                 if skus:
                     self.renamed[code] = name.text
@@ -452,7 +453,7 @@ class Names:
         heading = table.heading_for("location")
         if not heading or table.is_listed or table.has_handwritten_layout:
             return None
-        if table.used_layout(None).is_decision(f"columns.{heading}"):
+        if table.used_layout().is_decision(f"columns.{heading}"):
             return None
         cause = Message(
             "column {label!r:.60} holds numbers, such as {name!r}, which would become locations",

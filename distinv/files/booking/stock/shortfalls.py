@@ -7,8 +7,6 @@ not yet delivered. The list's figure must then be reduced, or the next delivery 
 from collections.abc import Callable, Iterable, Mapping
 from itertools import islice
 
-from msgspec.structs import replace
-
 from distinv._util.messages import Message
 from distinv.api.backend import Backend
 from distinv.files.booking.report.reporting import can_report
@@ -41,8 +39,8 @@ def exported_shortfalls(
     shortfalls = {}
     for row in rows:
         if row.line in cells:
-            quantity, written = amount_of(cells[row.line], "quantity")
-            shortfall = units.convert(replace(row, quantity=quantity, written=written)).quantity
+            amount = amount_of(cells[row.line], "quantity")
+            shortfall = units.convert(row.with_amount(amount)).quantity
             if shortfall > 0:
                 shortfalls[key_of(row)] = shortfall
     return shortfalls

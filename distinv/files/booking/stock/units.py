@@ -94,7 +94,7 @@ class UnitConverter:
             quantity = self._scaled_quantity(row, number, item)
         else:
             quantity = self._whole_quantity(row, number)
-        return replace(row, quantity=quantity, written="")
+        return replace(row, quantity=quantity, written=None)
 
     def summand(self, row: ImportRow) -> Fraction | int:
         """Return a converted row's share of a total, in a list that creates items with decimals."""
@@ -243,4 +243,4 @@ def _as_whole(number: ParsedNumber) -> int | None:
 
 def _shown(row: ImportRow) -> str:
     """Return the quantity for a message, without the `=` that marks a numeric cell internally."""
-    return row.written.removeprefix("=") or str(row.quantity)
+    return (row.written or "").removeprefix("=") or str(row.quantity)

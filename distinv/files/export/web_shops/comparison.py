@@ -150,7 +150,7 @@ def _skus_by_row(listings: Sequence[Listing], items: Collection[Item]) -> dict[i
     for listing in listings:
         code = listing.sku
         found = []
-        renamed = named.before_renaming(listing.shop_id)
+        renamed = named.before_renaming(listing.shop_id) if listing.shop_id else []
         if code in existing:
             found = [code]
         elif by_barcode.get(code):

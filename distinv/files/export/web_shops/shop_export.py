@@ -47,7 +47,7 @@ class Listing:
     """The SKU in the web shop, or ""."""
     name: str
     """The full name, with the variant."""
-    shop_id: str
+    shop_id: str | None
     is_identified: bool
     """Whether the web shop would find the product from this row."""
     location: str
@@ -65,6 +65,7 @@ class ShopExport:
         self._text = _decode(content)
         _, self._headings = next(_rows(self._text, width=None), (0, []))
         system = _system_of(self._headings)
+        assert system.web_shop is not None
         self.web_shop = system.web_shop
         self._untracked = system.untracked
         self._columns = _find_columns(system, self._headings)
@@ -131,7 +132,7 @@ class ShopExport:
             row=number,
             sku=row["sku"],
             name=name.text if name else "",
-            shop_id=name.shop_id if name else "",
+            shop_id=name.shop_id if name else None,
             is_identified=bool(is_identified),
             location=row.get("location", ""),
             is_tracked=any(texts) and row["offered"].lower() != self._untracked,

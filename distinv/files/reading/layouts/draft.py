@@ -65,7 +65,7 @@ def draft(
     check_options(options)
     table = open_table(Path(path), wanted, kind, options, locations, is_draft=True)
     _read_rows(table)
-    layout = table.used_layout(options.in_units)
+    layout = table.used_layout(in_units=options.in_units)
     roles = dict(layout.columns)
     samples = _sample_values(table)
     for label in samples:  # A column without a heading is listed only if it has values.

@@ -340,13 +340,13 @@ class GuessedTable(WatchedTable):
         read = answer(Message("read it as a status"), columns={label: "status"})
         return Question("column", label, text, (read, ignore(label)))
 
-    def column_with(self, skus: Container[str], least: int, *, short_ids: bool) -> str:
-        """Read the whole file for a likelier column of SKUs. Return its heading, or else "".
+    def column_with(self, skus: Container[str], least: int, *, short_ids: bool) -> str | None:
+        """Read the whole file for a likelier column of SKUs. Return its heading, if any.
 
         If another column holds the existing SKUs, the guessed one would create duplicate items.
         """
         rows = ((reader.columns, cells) for _, reader, cells, _ in self._lines())
-        return column_with_skus(rows, skus, least, short_ids=short_ids)
+        return column_with_skus(rows, skus, least, short_ids=short_ids) or None
 
 
 def _add_in_stock(columns: Columns) -> None:

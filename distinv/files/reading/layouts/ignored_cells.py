@@ -22,7 +22,7 @@ def ignored_columns(table: Table) -> dict[str, int]:
 
 def is_settled(label: str, table: Table) -> bool:
     """Return whether a person has chosen to ignore the column."""
-    return table.used_layout(None).is_decision(f"columns.{label}")
+    return table.used_layout().is_decision(f"columns.{label}")
 
 
 def text_at(row: CellRow, position: int) -> str:

@@ -46,8 +46,8 @@ class RowNames:
             variants = []
         if variants:
             variant = " / ".join(variants)
-            return RowName(f"{title} - {variant}", product, variant)
-        return RowName(title, product)
+            return RowName(f"{title} - {variant}", product or None, variant)
+        return RowName(title, product or None)
 
 
 def _first_text(cells: Sequence[Any], positions: Sequence[int]) -> str:

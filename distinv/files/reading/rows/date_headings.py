@@ -72,7 +72,7 @@ def open_columns(table: Table) -> list[TimeColumn]:
 def _decided_labels(table: Table) -> list[str]:
     """Return the columns that are ignored by choice, or have another role, such as a SKU."""
     labels = [label for label, text in table.times.items() if Choice.of(text).use == IGNORE]
-    layout = table.used_layout(None)
+    layout = table.used_layout()
     for label, role in layout.columns.items():
         is_ignored = role == IGNORE and layout.is_decision(f"columns.{label}")
         if is_ignored or role not in _UNTIMED_ROLES:

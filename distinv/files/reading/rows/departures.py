@@ -100,7 +100,7 @@ def _covering(span: Span, other: Span) -> Span:
 
 def shipping_dates(table: Table) -> LineDates | None:
     """Return the column that says when orders were shipped. Its empty cells mean "not yet"."""
-    layout = table.used_layout(None)
+    layout = table.used_layout()
     labels = [label for label in layout.columns if names_departure(label)]
     if table.is_json:
         labels += [key for key in table.unused if names_departure(key) and key not in labels]

@@ -8,7 +8,7 @@ from functools import partial
 from itertools import groupby
 from math import inf
 from operator import attrgetter
-from typing import Any, Literal, TypeAlias
+from typing import Any, Final, Literal, TypeAlias
 
 import msgspec
 from attrs import frozen
@@ -35,9 +35,11 @@ from distinv.model import MAIN, Count, Question
 ImportKind: TypeAlias = Literal["items", "receive", "adjust", "set", "orders", "count"]
 LISTED_SHORTFALL = "listed_shortfall"
 """The reason of the adjustment that books a negative figure of a stock list."""
-WAITING = "waiting"
-LEFT = "left"
+Stage: TypeAlias = Literal["waiting", "left"]
+WAITING: Final = "waiting"
+LEFT: Final = "left"
 """The stages of a sold row. Without one, the file says nothing, and the goods count as gone."""
+NO_LINE = 0
 
 _encode = msgspec.msgpack.Encoder().encode
 _WHOLE = re.compile(r"[+-]?[0-9]{1,19}")
@@ -59,15 +61,15 @@ class ImportRow(ArrayStruct, frozen=True, gc=False):
     """Location name, or empty in an import of items."""
     quantity: int = 0
     """The quantity: a signed change for `adjust`, or the target level for `set`."""
-    written: str = ""
-    """Original text of the quantity, or empty if it needs no further parsing."""
+    written: str | None = None
+    """Original text of the quantity, or None if it needs no further parsing."""
     unit: str = ""
     """Unit of the quantity, as stated in the file."""
     about: Metadata = NO_METADATA
     item: PutItem | None = None
     status: int = 0
     """For an order, the number by which `OrderStatuses` knows the line's statuses."""
-    column: str = ""
+    column: str | None = None
     """For an order, the quantity's column if that is not `quantity`."""
     sale: str = ""
     """For a return, the reference of its sale if the file states it."""
@@ -79,12 +81,17 @@ class ImportRow(ArrayStruct, frozen=True, gc=False):
     """Whether the quantity was multiplied by a pack size."""
     is_difference: bool = False
     """Whether the quantity is what a new version of a document adds to the booked one."""
-    stage: str = ""
+    stage: Stage | None = None
     """For an order, `WAITING` or `LEFT` if the file shows where the goods are."""
     is_placed: bool = False
     """Whether the row has the time at which its goods left, which no other line's can replace."""
     has_location: bool = True
     """Whether the file or its layout states the location, which is otherwise a default."""
+
+    def with_amount(self, amount: int | UnreadNumber) -> ImportRow:
+        if isinstance(amount, UnreadNumber):
+            return msgspec.structs.replace(self, quantity=0, written=amount.text)
+        return msgspec.structs.replace(self, quantity=amount, written=None)
 
     @property
     def size_bytes(self) -> int:
@@ -114,17 +121,18 @@ class LocationMissing(Exception):
 # --- cell values ------------------------------------------------------------------------------
 
 
-def amount_of(value: Any, column: str) -> tuple[int, str]:
-    """Read a quantity cell.
+class UnreadNumber(msgspec.Struct, frozen=True, gc=False):
+    """A number such as `1,250`, which must wait until the whole file has shown its decimal mark."""
 
-    A number such as `1,250` must wait until the whole file has shown its decimal mark. Return
-    `(quantity, "")` for an integer. For any other value, return `(0, text)`; the text is parsed
-    later. Raises InvalidQuantity if the cell cannot be a number.
-    """
+    text: str
+
+
+def amount_of(value: Any, column: str) -> int | UnreadNumber:
+    """Read a quantity cell. Raises InvalidQuantity if it cannot be a number."""
     if type(value) is int:
-        return value, ""
+        return value
     if type(value) is str and _WHOLE.fullmatch(digits := value.removeprefix("=")):
-        return int(digits), ""
+        return int(digits)
     if type(value) is str and value.startswith("="):  # Only `exact` may produce this prefix.
         raise InvalidQuantity(
             Message(
@@ -135,9 +143,9 @@ def amount_of(value: Any, column: str) -> tuple[int, str]:
             )
         )
     if type(value) is str and _is_unicode(value):
-        return 0, value
+        return UnreadNumber(value)
     if type(value) is float and abs(value) < 1e15:
-        return 0, exact(value)
+        return UnreadNumber(exact(value))
     raise InvalidQuantity(
         Message(
             "{column} must be a number, not {value!r:.60}", column=role_name(column), value=value
@@ -426,8 +434,8 @@ class FileKind:
     """Converts rows to operations, given default metadata for all of them."""
     count: int | None = None
     """Id of the stocktake that the rows belong to."""
-    location: str = MAIN
-    """Location of the rows that name none, or "" if all must. A stocktake allows no other."""
+    location: str | None = MAIN
+    """Location of the rows that name none, or None if all must. A stocktake allows no other."""
     allows_negative_stock: bool = False
     """Whether negative stock is valid for now. `ListedStock` treats it once lots are added up."""
     can_be_short: bool = False
@@ -452,11 +460,7 @@ class FileKind:
                 )
             raise NothingToDo(_NO_QUANTITY)
         sku = _sku(row)
-        if is_simple:
-            quantity = int(values[column])
-            written = ""
-        else:
-            quantity, written = amount_of(cell, column)
+        amount = int(values[column]) if is_simple else amount_of(cell, column)
         location = _text(row, "location") or self.location
         if not location:
             raise LocationMissing
@@ -473,8 +477,22 @@ class FileKind:
                 )
             rules.check_location(location)
         unit = _text(row, "unit") or ""
-        fields = row.line, sku, location, quantity, written, unit, _about(row)
-        parsed = ImportRow(*fields, has_location=bool(values.get("location")))
+        about = _about(row)
+        has_location = bool(values.get("location"))
+        if isinstance(amount, UnreadNumber):
+            parsed = ImportRow(
+                row.line,
+                sku,
+                location,
+                written=amount.text,
+                unit=unit,
+                about=about,
+                has_location=has_location,
+            )
+        else:
+            parsed = ImportRow(
+                row.line, sku, location, amount, unit=unit, about=about, has_location=has_location
+            )
         if "is_in_packs" in values:
             return msgspec.structs.replace(parsed, is_in_packs=True)
         return parsed

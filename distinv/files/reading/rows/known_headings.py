@@ -71,7 +71,7 @@ def is_free(name: str) -> bool:
     return not any(matches(role, name) for role in GROUPS if role != "location")
 
 
-def matches(role: str, heading: object, groups: int | None = None) -> bool:
+def matches(role: str, heading: object, *, groups: int | None = None) -> bool:
     """Return whether a heading is known for a role. `groups` admits only the clearest groups."""
     name = heading_of(heading)
     return any(name in group for group in GROUPS[role][:groups])

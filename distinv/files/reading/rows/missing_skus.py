@@ -19,16 +19,18 @@ class RowName(Struct, frozen=True, gc=False):
     """The full name of a row's goods, such as `Shirt - S / Red`."""
 
     text: str
-    product: str = ""
+    product: str | None = None
     """The other system's id of the product. It tells apart two products with the same name."""
-    variant: str = ""
+    variant: str | None = None
     replaces_sku: bool = False
     """Whether the row has no SKU of its own, and has got one from this name."""
 
     @property
-    def shop_id(self) -> str:
-        """What identifies the goods after their product is renamed, or "" if the row lacks it."""
-        if self.product and self.variant:
+    def shop_id(self) -> str | None:
+        """What identifies the goods after their product is renamed, if the row has it."""
+        if self.product is None:
+            return None
+        if self.variant:
             return sku_of_name(f"{self.product} - {self.variant}")
         return sku_of_name(self.product)
 
@@ -45,8 +47,8 @@ def sku_of_name(name: str) -> str:
     return text[: LIMITS.sku_chars - len(ending)] + ending
 
 
-def ask_about_missing_skus(name: str, *, may_skip: bool) -> Question:
-    """Ask what to do with the lines that have no SKU. `name` is that of one such line, or ""."""
+def ask_about_missing_skus(name: str | None, *, may_skip: bool) -> Question:
+    """Ask what to do with the lines that have no SKU. `name` is that of one such line."""
     text = Message("the SKU is missing; enter it or delete the line")
     answers = []
     if name:

@@ -105,13 +105,13 @@ class System:
     removal: RemovalRule | None = field(default=None, converter=_removal_rule)
     naming: Naming | None = field(default=None, converter=_naming)
     """Without this, the role `name` has the name of a row that lacks a SKU."""
-    web_shop: Literal["", "Shopify", "WooCommerce"] = ""
+    web_shop: Literal["Shopify", "WooCommerce"] | None = None
     """The web shop that also imports stock in this format."""
     untracked: str = ""
     """The word that this web shop writes in place of a figure that it does not keep."""
     states: Mapping[str, Sequence[str]] = field(factory=dict)
     """The exact headings of each of its figures, if it has several. Older exports come last."""
-    source: str = ""
+    source: str | None = None
     """The source that confirms the format. Without one, the format is only a suggestion."""
 
     def rules(self, labels: Mapping[str, Sequence[str]], *, has_amount: bool) -> Iterator[SkipRule]:
@@ -148,7 +148,7 @@ class System:
         for name in headings:
             if name in self.columns["sku"] or name in self.ignored:
                 continue
-            if matches("sku", name, sku_groups):
+            if matches("sku", name, groups=sku_groups):
                 return True
             if self.rest_are_locations and _is_quantity_or_location(name):
                 return True

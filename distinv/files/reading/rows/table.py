@@ -121,7 +121,7 @@ class Table:
         """Return the names by which a layout refers to these columns."""
         return labels_of(headings) if self.layout.heading_row else numbered_labels(len(headings))
 
-    def used_layout(self, in_units: bool | None) -> Layout:
+    def used_layout(self, *, in_units: bool | None = None) -> Layout:
         """Return the layout to save, which tells a person's decisions from the import's guesses."""
         return with_origins(self._completed_layout(in_units), self.options, self.given_layout)
 
@@ -448,9 +448,9 @@ class Table:
         is_optional = amount and self.wanted.subject != "orders"
         return amount if is_optional and is_blank(values.get(amount)) else ""
 
-    def column_with(self, skus: Container[str], least: int, *, short_ids: bool) -> str:
+    def column_with(self, skus: Container[str], least: int, *, short_ids: bool) -> str | None:
         """Return the heading of a likelier column of SKUs. Only subclasses, which guess, do so."""
-        return ""
+        return None
 
     def _clean(self, values: dict[str, Any]) -> None:
         """Strip padding from text values, and drop a placeholder location such as `N/A`."""

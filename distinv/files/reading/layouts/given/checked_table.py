@@ -174,11 +174,11 @@ class CheckedTable(WatchedTable):
         present = positions_of(new_columns(self.layout), self.headings)
         return [label for label in present if not is_added_by_export(label, self.headings)]
 
-    def used_layout(self, in_units: bool | None) -> Layout:
+    def used_layout(self, *, in_units: bool | None = None) -> Layout:
         """Keep a new column unconfirmed if this file lacks it, since no preview can show it."""
         present = self._new_columns_in_file()
         absent = [label for label in new_columns(self.layout) if label not in present]
-        return with_new_columns(super().used_layout(in_units), absent)
+        return with_new_columns(super().used_layout(in_units=in_units), absent)
 
     def _check_usable_rows(self) -> None:
         """Stop a broken export, but not a day of orders with only fees."""
@@ -232,11 +232,11 @@ class CheckedTable(WatchedTable):
             in_units = self.given_layout.in_units
         return super()._completed_layout(in_units)
 
-    def column_with(self, skus: Container[str], least: int, *, short_ids: bool) -> str:
-        """Read the whole file for a likelier column of SKUs. Return its heading, or else "".
+    def column_with(self, skus: Container[str], least: int, *, short_ids: bool) -> str | None:
+        """Read the whole file for a likelier column of SKUs. Return its heading, if any.
 
         This explains a file of unknown items. Columns that a person ignored are not proposed.
         """
         columns_of = lru_cache(READERS_MAX)(lambda reader: undecided(reader.columns, self.layout))
         rows = ((columns_of(reader), cells) for _, reader, cells, _ in self._lines())
-        return column_with_skus(rows, skus, least, short_ids=short_ids)
+        return column_with_skus(rows, skus, least, short_ids=short_ids) or None

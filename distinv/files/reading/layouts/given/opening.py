@@ -247,7 +247,7 @@ def _expect_decimal(table: Table, saved: Layout) -> None:
     is_resaved = knows_source and separator != saved.separator
     if is_resaved and _USUAL_DECIMAL.get(separator, saved.decimal) != saved.decimal:
         table.layout = evolve(table.layout, decimal=None)
-    table.number_format.expected = table.layout.decimal or ""
+    table.number_format.expected = table.layout.decimal
     is_unusual = _USUAL_DECIMAL.get(separator) != saved.decimal
     table.number_format.needs_own_mark = is_unusual and saved.is_guess("decimal")
     if table.is_json:
