@@ -198,8 +198,8 @@ def _month_of(text: str) -> int:
 class Spelling(NamedTuple):
     """The way in which a whole column writes its times."""
 
-    orders: list[str]
-    """The possible orders of day and month, or `[""]` if the order makes no difference."""
+    orders: list[str | None]
+    """The possible orders of day and month, or `[None]` if the order makes no difference."""
     has_dates: bool
     has_clock: bool
 
@@ -209,7 +209,7 @@ def spelling_of(texts: Iterable[str]) -> Spelling:
 
     One cell such as 03/02/2026 is ambiguous, but a 13/02/2026 elsewhere in its column settles it.
     """
-    orders = [""]
+    orders: list[str | None] = [None]
     is_order_known = False
     has_dates = False
     has_clock = False
@@ -229,7 +229,7 @@ def spelling_of(texts: Iterable[str]) -> Spelling:
                 orders = [order for order, reading in readings.items() if reading]
         if is_order_known and has_clock:
             break
-    return Spelling(orders, has_dates, has_clock)
+    return Spelling(orders, has_dates=has_dates, has_clock=has_clock)
 
 
 def _shows_order(day_first: WrittenTime | None, month_first: WrittenTime | None) -> bool:

@@ -391,7 +391,10 @@ class MovementCheck:
         is_cancelled_parcel = span.name.removeprefix(RETURN_OF) in (options.came_back or {})
         if options.returns or is_cancelled_parcel or not span.name.startswith(RETURN_OF):
             return []
-        return [RETURNS_ARE_LISTED] if times_us[-1] <= self._departures.previous_file_us else []
+        previous_file_us = self._departures.previous_file_us
+        if previous_file_us is None or previous_file_us < times_us[-1]:
+            return []
+        return [RETURNS_ARE_LISTED]
 
     def _too_recent(self, wait_us: int) -> Question:
         """The servers would take these times for the present, and book on top of the count."""

@@ -39,9 +39,9 @@ class Moment(NamedTuple):
 
 
 @lru_cache(4_096)
-def moment_of(written: str, used_us: int | None, *, month_first: bool = False) -> Moment:
+def moment_of(written: str | None, used_us: int | None, *, month_first: bool = False) -> Moment:
     """Combine a row's `day` with the time at which it is booked, if the file has stated that."""
-    text = written.partition("; ")[0]
+    text = written.partition("; ")[0] if written else None
     used = None if used_us is None else datetime_of(used_us).astimezone()
     if not text:
         return Moment(f"{used:%Y-%m-%d}", f"{used:%H:%M:%S}") if used else Moment()

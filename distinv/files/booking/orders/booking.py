@@ -379,11 +379,11 @@ class OrderBooking:
         converted = [order.reference for order, plan in self._planned if plan.conversions]
         converted += [row.about.reference for row, _ in self._early_sales]
         return Departures(
-            shipping.places_sales,
-            shipping.lasting_answers(),
-            {*self._ledger.waiting, *converted},
-            self.sightings.unclear,
-            shipping.previous_file_us,
+            are_placed=shipping.places_sales,
+            lasting_answers=shipping.lasting_answers(),
+            reserved={*self._ledger.waiting, *converted},
+            absent=self.sightings.unclear,
+            previous_file_us=shipping.previous_file_us,
         )
 
     def assume_counts(self, counts: Mapping[LevelKey, LatestCount]) -> None:

@@ -118,7 +118,7 @@ class CameBack:
 
     def earliest_return_us(self, order: FileOrder) -> int:
         """Return a time before which the order's goods cannot have come back, or 0."""
-        return self._shipping.previous_file_us if self._are_returns_listed(order) else 0
+        return (self._shipping.previous_file_us or 0) if self._are_returns_listed(order) else 0
 
     def _are_returns_listed(self, order: FileOrder) -> bool:
         """The option says nothing about cancelled goods, which can come back at any time."""

@@ -96,15 +96,15 @@ class Shipping:
         return min(latest_us or OPEN, spans.now_us)
 
     @cached_property
-    def previous_file_us(self) -> int:
-        """When the source's previous file was exported, as far as its waiting orders tell, or 0."""
+    def previous_file_us(self) -> int | None:
+        """When the source's previous file was exported, as far as its waiting orders tell."""
         memos = [order.memo for order in self._ledger.waiting.values()]
         times_us = [
             min(memo.seen_us, memo.listed_us)  # A count can be a later sighting than any file.
             for memo in memos
             if memo.source == self.source and not self._table.digest.startswith(memo.file)
         ]
-        return max(times_us, default=0)
+        return max(times_us, default=None)
 
     @cached_property
     def last_ordered_us(self) -> int:

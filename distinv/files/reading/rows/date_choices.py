@@ -21,18 +21,18 @@ class Choice(NamedTuple):
     """A value such as `day-end,mdy`."""
 
     use: str
-    order: str
-    """The order of day and month in a date such as 03/02/2026, or "" if it is not stated."""
+    order: str | None
+    """The order of day and month in a date such as 03/02/2026, or None if it is not stated."""
 
     @classmethod
     def of(cls, text: str) -> Choice:
         """Split a value without checking it. It is one string so that it fits a command line."""
         use, _, order = text.partition(",")
-        return cls(use.strip(), order.strip())
+        return cls(use.strip(), order.strip() or None)
 
     @property
     def is_valid(self) -> bool:
-        return self.use in _USES and self.order in ("", DAY_FIRST, MONTH_FIRST)
+        return self.use in _USES and self.order in (None, DAY_FIRST, MONTH_FIRST)
 
 
 def check_times(times: object) -> None:
@@ -53,7 +53,7 @@ def check_times(times: object) -> None:
     )
 
 
-def answers_for(label: str, orders: Sequence[str]) -> list[Answer]:
+def answers_for(label: str, orders: Sequence[str | None]) -> list[Answer]:
     """Return the answers that use a column, one for each possible order of day and month."""
     answers = []
     for order in orders:

@@ -44,7 +44,7 @@ def readings_of(table: Table, column: TimeColumn) -> list[Reading]:
     return known[column.key]
 
 
-def _plausible_orders(table: Table, column: TimeColumn) -> Sequence[str]:
+def _plausible_orders(table: Table, column: TimeColumn) -> Sequence[str | None]:
     written = WrittenTimes(cells_of(table, column))
     orders = written.spelling().orders
     if len(orders) > 1:

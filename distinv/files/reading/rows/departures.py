@@ -42,8 +42,8 @@ class Departures(NamedTuple):
     """The orders whose shipments the servers believe, however recent they are."""
     absent: Mapping[Span, Mapping[LevelKey, int]] = {}
     """The spans of the waiting orders that the file lacks, with the counts inside them."""
-    previous_file_us: int = 0
-    """When the source's previous file was exported, or 0. See the option `returns`."""
+    previous_file_us: int | None = None
+    """When the source's previous file was exported, if known. See the option `returns`."""
 
 
 class LineDates:

@@ -63,7 +63,7 @@ class WrittenTimes:
 class LineTimes:
     """The times of a column, read in one order of day and month."""
 
-    def __init__(self, written: WrittenTimes, order: str) -> None:
+    def __init__(self, written: WrittenTimes, order: str | None) -> None:
         self.order = order
         self._written = written
         self._hours: dict[str, TimeSpan] = {}

@@ -33,6 +33,7 @@ ORDER_OF = "order:"
 ALL_ORDERS = "orders"
 """The key of `moved` for each order that has no answer of its own, as far as its span allows."""
 PARTLY = "partly"
+OPEN_START = 0
 OPEN = 1 << 62
 """The end of a span that lasts until the booking. Only the servers know that time exactly."""
 DAY_US = 86_400 * SECOND
@@ -92,7 +93,7 @@ class OpeningHours(NamedTuple):
     def trim(self, span: Span, now_us: int, zone: tzinfo | None) -> Span:
         """Cut the closed hours from both ends of a span, unless that would leave nothing."""
         start_us = span.start_us
-        if start_us:
+        if start_us != OPEN_START:
             today = self._on_day_of(start_us, 0, zone)
             day = today if start_us < today.end_us else self._on_day_of(start_us, 1, zone)
             start_us = max(start_us, day.start_us)
@@ -114,7 +115,7 @@ class OpeningHours(NamedTuple):
 
 def answered_span(text: str) -> Span:
     """Parse a value of `moved`, such as "after TIME, before TIME". Raises InvalidRequest."""
-    span = Span(0, OPEN)
+    span = Span(OPEN_START, OPEN)
     if text == PARTLY:
         return span
     for part in text.split(","):
@@ -144,7 +145,7 @@ def answered_time_us(text: str) -> int:
         ) from None
 
 
-def written_answer(*, after_us: int = 0, before_us: int = 0) -> str:
+def written_answer(*, after_us: int | None = None, before_us: int | None = None) -> str:
     """Return the value of `moved` for goods that moved after one count, before one, or both."""
     sides = {"after": after_us, "before": before_us}
     parts = [
@@ -186,10 +187,10 @@ class Spans:
     def of_line(self, line: int) -> Span | None:
         return self._by_line[line] if line < len(self._by_line) else None
 
-    def day_of(self, line: int) -> str:
-        """Return the date of a line that is booked at no time of its own, or ""."""
+    def day_of(self, line: int) -> str | None:
+        """Return the date of a line that is booked at no time of its own."""
         span = self.of_line(line)
-        return span.name if span and span.is_of_a_day else ""
+        return span.name if span and span.is_of_a_day else None
 
     def narrowed(self, span: Span) -> Span:
         """Apply the opening hours, and the answer about this span."""
