@@ -22,6 +22,7 @@ _Path = tuple[str, ...]
 _DEPTH_MAX = 8
 """Maximum number of objects around the list."""
 _NESTING_MAX = 100
+_RoleOf = Callable[[str], str | None]
 _Inherit = Callable[[dict[str, Any]], dict[str, Any]]
 """Selects those of the values around the list that apply to every row."""
 _PADDING = "\ufeff \t\r\n"
@@ -43,8 +44,8 @@ def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
 _decoder = json.JSONDecoder(object_pairs_hook=_object)
 
 
-def json_rows(path: Path, encoding: str, role_of: Callable[[str], str], inherit: _Inherit) -> Rows:
-    """Return a row source that reopens the file each time. `role_of` gives a key's role or ""."""
+def json_rows(path: Path, encoding: str, role_of: _RoleOf, inherit: _Inherit) -> Rows:
+    """Return a row source that reopens the file each time. `role_of` gives a key's role, if any."""
 
     def rows(width: int | None) -> Iterator[CellRow]:
         with open_text(path, encoding) as file:
@@ -242,7 +243,7 @@ class _Parser:
                 yield _Member(path, value=self._value(event, value))
 
 
-def _document(file: TextIO, role_of: Callable[[str], str], inherit: _Inherit) -> Iterator[CellRow]:
+def _document(file: TextIO, role_of: _RoleOf, inherit: _Inherit) -> Iterator[CellRow]:
     """Yield the rows of the document's list, or else the top-level objects themselves.
 
     An object is read twice, because a value that applies to all rows may follow their list.
@@ -264,7 +265,7 @@ def _document(file: TextIO, role_of: Callable[[str], str], inherit: _Inherit) ->
 
 
 def _nested_list(
-    parser: _Parser, list_path: _Path, inherited: dict[str, Any], role_of: Callable[[str], str]
+    parser: _Parser, list_path: _Path, inherited: dict[str, Any], role_of: _RoleOf
 ) -> Iterator[CellRow]:
     """Yield the rows at `list_path`, completed by the `inherited` values, such as a location."""
     parser.next_event()
@@ -283,11 +284,11 @@ def _nested_list(
 class _Outline:
     """A summary of a top-level object, which is either a row or a wrapper around a list of rows."""
 
-    def __init__(self, role_of: Callable[[str], str]) -> None:
+    def __init__(self, role_of: _RoleOf) -> None:
         self._role_of = role_of
         self._values: dict[_Path, Any] = {}
         """All members. A list is represented by only its last element, to save memory."""
-        self._roles_by_list: dict[_Path, set[str]] = {}
+        self._roles_by_list: dict[_Path, set[str | None]] = {}
         """The roles of the keys in each list of objects."""
         self._last_empty_list: _Path | None = None
 

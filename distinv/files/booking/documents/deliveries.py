@@ -317,9 +317,10 @@ def _has_changes(rows: Iterable[ImportRow], changes: Mapping[LevelKey, int]) -> 
 
 
 def _has_order_dates(table: Table) -> bool:
-    heading = (
-        table.dates.reading.column.heading if table.dates.reading else table.heading_for("date")
-    )
+    reading = table.dates.reading
+    heading = reading.column.heading if reading else table.heading_for("date")
+    if heading is None:
+        return False
     return scope_of(heading) == "order" or words_for("fixed_purchase_number").occurs_in(heading)
 
 

@@ -219,10 +219,10 @@ class ChangeCheck:
 
     def _is_other_day(self, order: FileOrder, booked: OrderBalance) -> bool:
         """Return whether no date in the file fits a booked one, as when receipt numbers restart."""
-        date_heading = heading_of(self.table.heading_for("date"))
+        date_heading = heading_of(self.table.heading_for("date") or "")
         is_order_date = self.table.layout.grouped or bool(FIXED_DATE.fullmatch(date_heading))
         # These dates stay the same when the status changes.
-        is_receipt = words_for("fixed_receipt").occurs_in(self.table.heading_for("reference"))
+        is_receipt = words_for("fixed_receipt").occurs_in(self.table.heading_for("reference") or "")
         is_fixed = is_order_date or is_receipt
         # A separate return has a date of its own, so it is compared with the booked returns.
         if order.rows.keys() == {"return"}:
@@ -258,10 +258,9 @@ class ChangeCheck:
                 Message("tell the orders apart by their dates, because the numbers restart"),
                 daily_numbers=True,
             )
+        reference_heading = table.heading_for("reference") or ""
         # The date of an order, or one next to a status, may be that of the latest change.
-        date_may_move = (
-            table.heading_for("status") or scope_of(table.heading_for("reference")) == "order"
-        )
+        date_may_move = table.heading_for("status") or scope_of(reference_heading) == "order"
         if difference.is_other_day and not date_may_move:
             answers = [restart, _LEAVE, update]
         else:
@@ -269,11 +268,11 @@ class ChangeCheck:
         # This answer names the column of dates by its heading, so the file must have headings.
         if difference.is_other_day and table.layout.heading_row:
             label = Message("do not compare the dates")
-            answers.append(answer(label, columns={table.heading_for("date"): ""}))
+            answers.append(answer(label, columns={table.heading_for("date") or "": ""}))
         if may_add:
             label = Message("add the lines, and keep the earlier ones")
             answers.append(answer(label, changed_orders="add"))
-        has_receipts = words_for("fixed_receipt").occurs_in(table.heading_for("reference"))
+        has_receipts = words_for("fixed_receipt").occurs_in(reference_heading)
         if has_receipts and not difference.is_other_day and not table.options.source_name:
             label = Message("treat all receipts in this file as new ones from a second till")
             answers.append(answer(label, source="till 2"))

@@ -84,7 +84,7 @@ class Shipping:
         if any(status.answer == "shipped" for status in self._shipped_words):
             return False
         headings = [self._table.heading_for(role) for role in ("reference", "date", "status")]
-        return "order" in map(scope_of, headings)
+        return "order" in map(scope_of, filter(None, headings))
 
     def _export_time_us(self) -> int:
         """A file without dates is taken to be fresh."""

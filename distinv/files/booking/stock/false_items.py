@@ -76,7 +76,7 @@ def check_line_numbers(table: Table, names: Names) -> None:
 
     A heading such as "Item" can mean either, and a wrong guess would create the items 1, 2 and 3.
     """
-    guessed = table.heading_for("sku")
+    guessed = table.heading_for("sku") or ""
     if not table.may_be_guessed(guessed):
         return
     skus = [sku for sku in names.items if not is_total(sku)]

@@ -306,7 +306,8 @@ class Names:
         """
         table = self._table
         is_users_choice = "sku" in table.columns.mapped or table.is_listed
-        if is_users_choice or table.heading_for("sku").lower() == "sku":
+        sku_heading = table.heading_for("sku")
+        if is_users_choice or (sku_heading and sku_heading.lower() == "sku"):
             return
         possible_matches = min(len(self.items), len(self._catalog_skus))
         if not possible_matches:

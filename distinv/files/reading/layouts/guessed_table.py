@@ -213,9 +213,9 @@ class GuessedTable(WatchedTable):
 
     # --- JSON -----------------------------------------------------------------------------------
 
-    def role_of(self, key: str) -> str:
-        """Return the role that a JSON key would have as the only heading, or else ""."""
-        return next(iter(self.find_columns([key]).cells), "")
+    def role_of(self, key: str) -> str | None:
+        """Return the role that a JSON key would have as the only heading, if any."""
+        return next(iter(self.find_columns([key]).cells), None)
 
     def inherit(self, outer: dict[str, Any]) -> dict[str, Any]:
         """Note the keys around a JSON list, and return the values that apply to every row.
@@ -231,7 +231,7 @@ class GuessedTable(WatchedTable):
         common = {}
         for key, value in outer.items():
             role = roles[key]
-            if role in ("", "date") and key not in mapped:
+            if role in (None, "date") and key not in mapped:
                 role = "date" if is_one_receipt and are_days(key, [value]) else IGNORE
             if role in INHERITED:
                 common[key] = value
@@ -240,7 +240,7 @@ class GuessedTable(WatchedTable):
                 self._outer[f"{key} {OUTER}".strip()] = IGNORE
         return common
 
-    def _outer_role(self, key: str, value: Any) -> str:
+    def _outer_role(self, key: str, value: Any) -> str | None:
         """Return the role of a key around a JSON list, or `ignore` if it cannot describe a row."""
         if type(value) is list:
             return IGNORE

@@ -94,9 +94,9 @@ class UsableRowCheck:
                 role=role_name(lacking_role),
             )
         label = self._column_that_skips(reasons)
-        return Question("column", label, text, (ignore(label),) if label else ())
+        return Question("column", label or "", text, (ignore(label),) if label else ())
 
-    def _column_that_skips(self, reasons: Sequence[str]) -> str:
+    def _column_that_skips(self, reasons: Sequence[str]) -> str | None:
         """Return a column whose only use is to skip these lines, so that it can be ignored."""
         table = self._table
         for rule in reversed(table.layout.skip):

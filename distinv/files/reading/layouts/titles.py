@@ -131,7 +131,7 @@ def quantity_label(table: Table) -> str:
     """Return the heading of the first quantity column, with or without a location, or else ""."""
     for positions in table.columns.by_location.values():
         return table.columns.label(positions[0])
-    return table.heading_for(table.wanted.amount)
+    return table.heading_for(table.wanted.amount) or ""
 
 
 def single_location(table: Table) -> str | None:

@@ -236,7 +236,7 @@ class Corrections:
 
     def questions(
         self,
-        heading_for: Callable[[str], str],
+        heading_for: Callable[[str], str | None],
         mapped: Set[str],
         doubts_signs: Callable[[Set[str]], bool],
     ) -> list[Question]:
@@ -249,7 +249,7 @@ class Corrections:
         has_signs_and_words = self._has_negatives and "direction" in self._filled
         is_mixed = has_signs_and_words and bool(self._negating_words)
         if is_mixed and doubts_signs(self._negating_words):
-            questions.append(_ask_about_mixed_signs(heading_for("direction")))
+            questions.append(_ask_about_mixed_signs(heading_for("direction") or ""))
         if has_signs_and_words and "direction" not in mapped:
             # The signs already give the direction, so the words matter only if they disagree.
             self._filled.remove("direction")
@@ -257,7 +257,7 @@ class Corrections:
         for role, word in sorted(self._unknown):
             if role in self._filled:
                 label = word.partition(": ")[0] if role == "status" else heading_for(role)
-                questions.append(self._ask_about_word(word, label))
+                questions.append(self._ask_about_word(word, label or ""))
         return questions
 
     def _ask_about_word(self, word: str, label: str) -> Question:

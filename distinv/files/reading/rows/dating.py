@@ -109,10 +109,9 @@ def _reading_for(table: Table) -> Reading | None:
     columns = open_columns(table)
     if any(column.label == "occurred_at" for column in columns):
         return None  # The keys of a JSON file get their roles only when its rows are read.
+    date_heading = table.heading_for("date") or ""
     # Every order has the date on which it was placed, but not all have been shipped.
-    columns.sort(
-        key=lambda column: (is_departure(table, column), column.label != table.heading_for("date"))
-    )
+    columns.sort(key=lambda column: (is_departure(table, column), column.label != date_heading))
     for meaning in DateMeaning.EVENT, DateMeaning.EARLIEST:
         for column in columns:
             if meaning_of(table, column) is meaning:

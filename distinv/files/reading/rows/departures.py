@@ -136,7 +136,7 @@ def order_dates(table: Table) -> LineDates | None:
 def dates_are_departures(table: Table) -> bool:
     """Return whether the rows have the times at which their goods moved, and not order dates."""
     reading = table.dates.reading
-    label = table.heading_for("occurred_at")
+    label = table.heading_for("occurred_at") or ""
     if reading is not None:
         label = reading.column.heading
     if words_for("time_of_event").occurs_in(label):

@@ -165,7 +165,7 @@ def _account_for_rows_above(table: Table, heading_line: int) -> None:
     """Report the rows above the headings. Raises InvalidRequest if they are another table."""
     if not table.above:
         return
-    sku_heading = heading_of(table.heading_for("sku"))
+    sku_heading = heading_of(table.heading_for("sku") or "")
     for upper, lower in pairwise(table.above):
         if _starts_table(upper, lower) and sku_heading in map(heading_of, upper.cells):
             raise above_headings(lower.line, heading_line)

@@ -182,10 +182,10 @@ class Table:
         cells = (row.cells[position] for row in self.cell_rows() if position < len(row.cells))
         return (cell for cell in cells if cell != self.headings[position])
 
-    def heading_for(self, name: str) -> str:
-        """Return the heading or JSON key of the column `name`, or "" if there is no such column."""
+    def heading_for(self, name: str) -> str | None:
+        """Return the heading or JSON key of the column `name`, if there is such a column."""
         keys = (key for key, role in self.layout.columns.items() if role == name)
-        return self.columns.heading_for(name) or next(keys, "")
+        return self.columns.heading_for(name) or next(keys, None)
 
     def rows(self) -> Iterator[Row]:
         """Yield the rows as named values.
@@ -463,11 +463,11 @@ class Table:
         if location is not None and location not in self.locations and is_blank(location):
             del values["location"]
 
-    def role_of(self, key: str) -> str:
-        """Return the role of a JSON key, or "". Objects often omit distinv's optional keys."""
+    def role_of(self, key: str) -> str | None:
+        """Return the role of a JSON key, if any. Objects often omit distinv's optional keys."""
         roles = self.layout.columns
         is_own = key in self.wanted.all and key not in roles.values()
-        return roles.get(key.strip(), key if is_own else "")
+        return roles.get(key.strip(), key if is_own else None)
 
     def inherit(self, outer: dict[str, Any]) -> dict[str, Any]:
         """Note the keys around a JSON list. Return those for every row, such as its `store`."""

@@ -65,7 +65,7 @@ class CheckedTable(WatchedTable):
         """Return whether to ask about outgoing words on positive lines, in a file with signs."""
         if any(map(self._is_guessed_direction, negated)):
             return True
-        label = self.heading_for("direction")
+        label = self.heading_for("direction") or ""
         is_guessable = matches("direction", label) or topic_of(label) == "kind"
         is_chosen = self.has_handwritten_layout or self.layout.is_decision(f"columns.{label}")
         if is_chosen or not is_guessable:
@@ -78,7 +78,8 @@ class CheckedTable(WatchedTable):
     def _is_guessed_direction(self, word: str) -> bool:
         """Return whether nobody can have decided the word, so that asking repeats no question."""
         layout = self.layout
-        column = f"columns.{self.heading_for('direction')}"
+        label = self.heading_for("direction") or ""
+        column = f"columns.{label}"
         if layout.is_decision(column):
             return False
         for saved in layout.statuses:
@@ -102,7 +103,7 @@ class CheckedTable(WatchedTable):
         # A positive `Sale` among signed lines may be a reversal, and a delivery with the status
         # `Shipped` is on its way in.
         is_signed = any(word.endswith(SIGNED) for word in self.layout.statuses)
-        is_status = topic_of(self.heading_for("direction")) == "status"
+        is_status = topic_of(self.heading_for("direction") or "") == "status"
         self._trusts_outgoing_words = not is_signed and not is_status
         return super().rows()
 

@@ -142,7 +142,7 @@ def do_without(label: str, table: Table) -> Answer:
     """Return the answer that drops a missing column from the layout."""
     roles = {label: ""}
     if table.layout.columns[label] == "packs":  # A pack size alone would multiply the loose units.
-        roles[table.heading_for("pack_size")] = ""
+        roles[table.heading_for("pack_size") or ""] = ""
     return answer(Message("ignore the column"), columns=roles)
 
 

@@ -187,7 +187,8 @@ def _assign_roles(table: Table) -> None:
     """Give the file's columns the layout's roles, and any that only this file's values reveal."""
     columns = table.columns.choose(table.layout.columns)
     columns.mapped.update(table.layout.columns.values())
-    if table.layout.is_guess(f"columns.{table.heading_for('sku')}"):
+    sku_heading = table.heading_for("sku") or ""
+    if table.layout.is_guess(f"columns.{sku_heading}"):
         columns.mapped.discard("sku")  # The existing items may point to another column.
     if table.heading_line:
         reopened = undecided(columns, table.layout)
