@@ -40,13 +40,15 @@ class Mention:
         return _question(text, [*self.names, booked], table)
 
 
-def check_location(table: Table, sheet: str, earlier: str = "") -> None:
+def check_location(table: Table, sheet: str, earlier: str | None = None) -> None:
     """Raise AnswerNeeded if a title or the sheet's name contradicts the layout.
 
-    `earlier` is the location that was guessed from the title or sheet of an earlier file, or "".
+    `earlier` is the location that was guessed from the title or sheet of an earlier file, if any.
     """
     booked = single_location(table)
-    if booked is None or (sheet and folded(sheet) == folded(table.location) == folded(booked)):
+    if booked is None or (
+        sheet and folded(sheet) == folded(table.location or "") == folded(booked)
+    ):
         return  # The lines or the sheet say where they belong.
     if _is_answered_now(table):
         accept_mentions(table, sheet)

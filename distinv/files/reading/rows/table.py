@@ -99,9 +99,9 @@ class Table:
         return self.layout.kind
 
     @property
-    def location(self) -> str:
-        """The location of the lines that name none, or "" for the default."""
-        return self.layout.location or ""
+    def location(self) -> str | None:
+        """The location of the lines that name none, if the layout states one."""
+        return self.layout.location or None
 
     @property
     def is_json(self) -> bool:

@@ -74,7 +74,7 @@ def open_by_layout(
 
     source = "" if table.is_json else find_headings(table, _sources(path, content, table))
     _assign_roles(table)
-    earlier_location = table.location if layout.is_guess("location") else ""
+    earlier_location = table.location if layout.is_guess("location") else None
     if earlier_location:  # This file must name its own.
         table.layout = evolve(table.layout, location=None)
     finish_opening(table, path, content, source)

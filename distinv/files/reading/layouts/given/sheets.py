@@ -62,7 +62,8 @@ def _check_replaceable(sheet: str, visible: Mapping[str, Rows], table: Table) ->
     places = [table.location, *[role.partition("@")[2] for role in layout.columns.values()]]
     if not any(folded(place) in folded(sheet) for place in places if place):
         return
-    follows_sheet = folded(table.location) == folded(sheet) and not layout.is_decision("sheet")
+    is_named_after_sheet = folded(table.location or "") == folded(sheet)
+    follows_sheet = is_named_after_sheet and not layout.is_decision("sheet")
     if follows_sheet and set(map(folded, visible)) <= set(map(folded, table.locations)):
         return  # The new sheet is booked at its own location.
     text = Message("the spreadsheet has no sheet {sheet!r:.60}", sheet=sheet)
