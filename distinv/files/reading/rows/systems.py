@@ -107,7 +107,7 @@ class System:
     """Without this, the role `name` has the name of a row that lacks a SKU."""
     web_shop: Literal["Shopify", "WooCommerce"] | None = None
     """The web shop that also imports stock in this format."""
-    untracked: str = ""
+    untracked: str | None = None
     """The word that this web shop writes in place of a figure that it does not keep."""
     states: Mapping[str, Sequence[str]] = field(factory=dict)
     """The exact headings of each of its figures, if it has several. Older exports come last."""
