@@ -319,7 +319,7 @@ def sender_of(command: PastCommand) -> CommandOrigin:
     """Reduce the command to the little that is needed to read its ledger entries."""
     batch = batch_of(command)
     return CommandOrigin(
-        import_id="" if batch is None else intern(batch.import_id),
+        import_id=intern(batch.import_id) if batch and batch.import_id else None,
         # A share's key hides the command's own, so there the form of the note must do.
         writes_marks=command.key.startswith((ORDER_KEY, _SHARE_KEY)),
         undone_import=import_undone_by(command),
@@ -358,7 +358,7 @@ def _unkeyed_batch(operations: Sequence[PastEffect]) -> BatchId | None:
 class CommandOrigin:
     """The origin of a command according to its key. The default is a booking by hand."""
 
-    import_id: str = ""
+    import_id: str | None = None
     writes_marks: bool = False
     """Whether each note ends in a mark. In a numbered batch, a row's note is only the user's."""
     undone_import: str = ""
@@ -379,7 +379,7 @@ class CommandOrigin:
         """
         if self.writes_marks:
             return looks_marked(note)
-        return bool(self.import_id) and names_import(note, self.import_id)
+        return self.import_id is not None and names_import(note, self.import_id)
 
     def is_undoing(self, about: Metadata) -> bool:
         """Return whether an effect is an undo's own, and not one that the servers have added."""

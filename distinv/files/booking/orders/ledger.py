@@ -85,7 +85,7 @@ class BookedOrders:
         """The sales, returns and reversals under each reference, the oldest first."""
         self._chains = Chains()
         self._senders = Senders(backend)
-        self._imports: set[str] = set()
+        self._imports: set[str | None] = set()
         """Ids of the imports that have been found, but not yet checked for an undo."""
         self._undos_read_to: dict[str, int] = {}
         """The seq up to which the undo of each import has been read."""
@@ -190,7 +190,7 @@ class BookedOrders:
         undone = self._chains.undone_imports
         # Reading an undo can reveal further imports, which are then checked in the next round.
         while self._imports:
-            found = sorted(self._imports - {""})
+            found = sorted(filter(None, self._imports))
             self._imports.clear()
             unchecked = [import_id for import_id in found if import_id not in undone]
             undone.update(compress(unchecked, await self._backend.run_each(_has_undo, unchecked)))
