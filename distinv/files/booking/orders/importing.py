@@ -155,7 +155,9 @@ class OrderImport(Import):
         """Return the references of the file's orders, and of the sales that they may return."""
         found = self.first_pass
         # A reference such as `17-R` implies the sale 17.
-        implied_sales = {sale_named(reference, "", self.prefix) for reference in found.references}
+        implied_sales = {
+            sale_named(reference, stated=None, prefix=self.prefix) for reference in found.references
+        }
         return {*found.references, *found.emptied, *found.sales, *implied_sales} - {""}
 
     def all_rows(self) -> Iterator[ImportRow]:

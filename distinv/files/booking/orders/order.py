@@ -180,7 +180,7 @@ class FileOrder:
         return sorted({self.sale_of(row) for row in self.of("return")} - {""})
 
 
-def sale_named(reference: str, stated: str, prefix: str) -> str:
+def sale_named(reference: str, stated: str | None, prefix: str) -> str:
     """Return the other order to which a return belongs, or "".
 
     That is the one which the file has `stated`, or else 17 for a reference like `17-R` or `C17`.

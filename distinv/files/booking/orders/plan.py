@@ -229,7 +229,9 @@ class Planner:
         due = _due_returns(comparison, by_sku(sold_after_plan), by_sku(no_longer_sold))
         sold_lines = {row.line for row in order.of("sold")}
         # Sorting makes the command independent of the sequence of the lines.
-        for row in sorted(order.of("return"), key=lambda row: (row.sku, row.location, row.sale)):
+        for row in sorted(
+            order.of("return"), key=lambda row: (row.sku, row.location, row.sale or "")
+        ):
             wanted = min(row.quantity, due[row.sku])
             due[row.sku] -= wanted
             # A line such as "3 sold, 2 returned" has the time of the sale. The goods came back

@@ -71,7 +71,7 @@ class ImportRow(ArrayStruct, frozen=True, gc=False):
     """For an order, the number by which `OrderStatuses` knows the line's statuses."""
     column: str | None = None
     """For an order, the quantity's column if that is not `quantity`."""
-    sale: str = ""
+    sale: str | None = None
     """For a return, the reference of its sale if the file states it."""
     day: str = ""
     """For an order, the day by which it differs from others with its number; see `day_of`."""
