@@ -39,7 +39,10 @@ async def precheck(
 
     levels = await _read_levels(requests, number, keys)
     for index, operation in share.items():
-        shortages = _try_on_levels(operation, named[index], levels)
+        spares_backorders = await _spares_backorders(requests, number, operation)
+        shortages = _try_on_levels(
+            operation, named[index], levels, spares_backorders=spares_backorders
+        )
         if shortages:
             error = shortage_error(shortages, seq=NO_SEQ)
             error.operation = index
@@ -58,8 +61,22 @@ async def _read_levels(
     return levels
 
 
+async def _spares_backorders(
+    requests: PartitionRequests, number: int, operation: c.Operation
+) -> bool:
+    """Return whether an operation must leave the units for which backorders wait."""
+    if not isinstance(operation, c.Transfer):
+        return isinstance(operation, c.Ship)
+    locations = await requests.query(number, query_builders.list_locations())
+    return any(each.name == operation.destination and each.sellable for each in locations)
+
+
 def _try_on_levels(
-    operation: c.Operation, changes: Mapping[LevelKey, Stock], levels: dict[LevelKey, Level]
+    operation: c.Operation,
+    changes: Mapping[LevelKey, Stock],
+    levels: dict[LevelKey, Level],
+    *,
+    spares_backorders: bool,
 ) -> list[Shortage]:
     """Return an operation's shortages, and update `levels` for the operations that follow it."""
     shortages = []
@@ -68,9 +85,9 @@ def _try_on_levels(
         delta = change.delta
         if change.on_hand is not None:  # The operation sets the quantity, instead of moving units.
             delta = change.on_hand - level.on_hand
-        if isinstance(operation, c.Ship):
+        if spares_backorders:
             supply = level.available
-        else:  # Backorders hinder only sales.
+        else:
             supply = level.on_hand - level.reserved - level.committed
         if supply + delta < 0:
             shortages.append(Shortage(*key, -delta, supply))

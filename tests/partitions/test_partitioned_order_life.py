@@ -91,13 +91,17 @@ async def test_backorder_is_listed_and_signalled_with_its_global_id() -> None:
         assert (await shop.commit(order)).state == "committed"
 
 
-async def test_waiting_units_hinder_only_sales() -> None:
+async def test_waiting_units_hinder_only_sales_and_transfers_to_sellable_locations() -> None:
     async with stocked() as (shop, _):
         await shop.put_location("back")
         await shop.backorder({B: 12})
         with pytest.raises(errors.InsufficientStock) as short:
             await shop.ship({A: 11, B: 1})
         assert [(each.sku, each.available) for each in short.value.shortages] == [(A, 10), (B, 0)]
+        with pytest.raises(errors.InsufficientStock):
+            await shop.transfer({A: 1, B: 1}, "main", "back")
+        assert await shop.available(A, location="back") == 0
+        await shop.put_location("back", sellable=False)
         await shop.transfer({A: 1, B: 1}, "main", "back")
         await shop.adjust({A: -1, B: -1})
         await shop.execute([calls.set_on_hand(sku, 1, force=True) for sku in (A, B)])
