@@ -58,7 +58,7 @@ def record_new_kinds() -> None:
         if getattr(subject, "reference", "") == "waiting":
             subject = transaction.subjects[-1] = replace(subject, state=NEW)
         kind = kind if kind in kept else kind + NEW
-        lines = [(*(*line, 0, 0, 0)[:10], 7) for line in lines]  # The store omits trailing zeros.
+        lines = [(*(*line, *[0] * 5)[:12], 7) for line in lines]  # The store omits trailing zeros.
         effect = kind, about, lines, item, location, subject or history.NewSubject()
         transaction.effects.append((*effect, (), None, False, 7))
 

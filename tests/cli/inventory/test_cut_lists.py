@@ -44,6 +44,7 @@ def test_every_paged_command_says_that_its_list_is_cut(shop):
         stocked(shop, sku)
         shop("ship", f"{sku}=1@cut", "--happened")
         shop("reorder-point", f"{sku}=50")
+        shop("expect", f"{sku}=1", "--reference", f"PO-{sku}")
         shop("release", str(shop("reserve", f"{sku}=1", "--json").json["id"]))
     opening = "count", "open", "--location", "cut", "--json"
     shop("count", "discard", str(shop(*opening).json["id"]))
@@ -56,6 +57,8 @@ def test_every_paged_command_says_that_its_list_is_cut(shop):
     shop("count", "discard", operands["count"])
     shop("receive", "CUT-1=2@cut", "CUT-2=2@cut")
     shop("reorder-point", "CUT-1=none", "CUT-2=none")
+    for sku in "CUT-1", "CUT-2":
+        shop("incoming", "close", f"PO-{sku}")
 
 
 @pytest.mark.slow

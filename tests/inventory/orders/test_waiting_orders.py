@@ -127,11 +127,11 @@ def test_at_most_caps_the_total_that_waits_for_a_level(shop: CheckedStore) -> No
 
 
 @pytest.mark.slow
-def test_counts_write_offs_and_transfers_are_not_hindered(shop: CheckedStore) -> None:
+def test_counts_write_offs_and_completed_transfers_are_not_hindered(shop: CheckedStore) -> None:
     shop.backorder({"B": 9})
     shop.adjust("B", -1, reason="damaged")
     counted(shop)
-    shop.transfer({"B": 2}, "main", "back")
+    shop.transfer({"B": 2}, "main", "back", happened=True)
     shop.set_on_hand("B", 0, force=True)
     assert (shop.level("B").on_hand, shop.level("B").waiting) == (0, 9)
 

@@ -32,6 +32,7 @@ def store(request, monkeypatch: pytest.MonkeyPatch) -> Iterator[InventoryStore]:
             store.set_thresholds(sku, reorder_point=200)
             store.reserve({sku: 1})
             store.open_count()
+            store.expect({sku: 5}, reference=f"PO-{sku}")
         yield store
 
 

@@ -54,11 +54,11 @@ async def test_execute_rejects_happened_outside_its_operations(call):
 
 
 @pytest.mark.slow
-async def test_receive_and_adjust_keep_their_released_schema_name(call):
+async def test_receive_and_adjust_keep_their_documented_schema_names(call):
     paths = (await call("GET", "/openapi.json")).json["paths"]
-    for path in "/receive", "/adjust":
+    for path, name in ("/receive", "Delivery"), ("/adjust", "Movement"):
         schema = paths[path]["post"]["requestBody"]["content"]["application/json"]["schema"]
-        assert schema["$ref"].endswith("/Movement")
+        assert schema["$ref"].endswith(f"/{name}")
 
 
 @pytest.mark.slow
