@@ -157,7 +157,7 @@ def _at_both_ends(original: Effects, asked: Quantities) -> Quantities:
     moves = [entry for entry in original.entries if entry["kind"] in ("transfer", "reverse")]
     ends = {(entry["sku"], entry["location"]) for entry in moves}
     with_transit = dict(asked)
-    for sku in dict.fromkeys(sku for sku, _ in asked):
+    for sku in dict.fromkeys(sku for sku, location in asked if (sku, location) in ends):
         named = sum(units for level, units in asked.items() if level[0] == sku and level in ends)
         in_transit = sum(
             abs(entry["delta"])

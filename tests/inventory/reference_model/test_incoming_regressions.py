@@ -3,12 +3,12 @@
 import pytest
 from support.inventory.inventory_kit import DAY_US, CheckedStore, Log, outcome
 
-from distinv import UnknownIncoming
+from distinv import QuantityExceeded, UnknownIncoming
 from distinv.api import calls, query_builders
 from distinv.inventory.protocol.commands import Archive
 from distinv.inventory.protocol.history import fingerprint
 from distinv.inventory.protocol.outcomes import Accepted
-from distinv.model import Line
+from distinv.model import TRANSIT, Line
 from distinv.wire.batch import ClusterSettings
 from distinv.wire.versions import NEWEST_PROTOCOL
 
@@ -59,3 +59,15 @@ def test_removing_a_reorder_point_of_a_kit_is_accepted_at_a_location(shop: Check
     shop.put_item("SET", components={"A": 2})
     shop.set_reorder_point("SET", None, location="main")
     assert list(shop.list_reorders(location="main")) == []
+
+
+def test_shortages_in_transit_are_listed_in_the_order_of_their_lines(shop: CheckedStore) -> None:
+    """The model ordered them by an item's first line, even if that was no end of the shipment."""
+    shop.put_location("yard")
+    shop.receive({"A": 2, "B": 2})
+    dispatch = shop.dispatch({"A": 2, "B": 2}, "main", "yard", reference="truck-1")
+    shop.reverse(dispatch, {"A": 1, "B": 1})
+    lines = [Line("A", 1, "yard"), Line("B", 2, "main"), Line("A", 2, "main")]
+    with pytest.raises(QuantityExceeded) as caught:
+        shop.reverse(dispatch, lines)
+    assert [each.sku for each in caught.value.shortages if each.location == TRANSIT] == ["B", "A"]
