@@ -30,7 +30,7 @@ STOCK_LIST_OPTIONS = ("negative_stock", "new_item_scale", "missing_skus")
 NEEDED_FOR_HEADINGS = ("separator", "sheet")
 """The page detects these in each file, because it finds the layout by the headings."""
 LATER_COLUMNS = ({}, {"note": "by post"}, {"note": "by post", "Gift message": "Enjoy"})
-"""What the later files add: nothing, a column of distinv's own, and then an unknown one."""
+"""The additions of the later files: nothing, a column of distinv's own, and then an unknown one."""
 LAYOUT_OF_2_0_0 = """\
 kind = "orders"
 format = "csv"

@@ -71,7 +71,7 @@ def choices(role: str, columns: Columns, rows: Sequence[Sequence[Any]]) -> list[
 
 @frozen
 class Candidate:
-    """What is known about a column. Without `cells`, its values rule out no role."""
+    """The known facts about a column. Without `cells`, its values rule out no role."""
 
     heading: str
     cells: Sequence[str] = ()

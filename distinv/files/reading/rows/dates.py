@@ -1,4 +1,4 @@
-"""What an import knows about the times of a file's rows."""
+"""The facts and answers about the times of a file's rows."""
 
 from collections.abc import Sequence
 

@@ -27,7 +27,7 @@ class RowName(Struct, frozen=True, gc=False):
 
     @property
     def shop_id(self) -> str | None:
-        """What identifies the goods after their product is renamed, if the row has it."""
+        """The id by which goods are known after their product is renamed, if the row has it."""
         if self.product is None:
             return None
         if self.variant:
