@@ -109,6 +109,7 @@ def test_sanitizing_tests_account_for_every_command(distinv: CommandLine) -> Non
     commands = re.findall(r"^  (\w[\w-]*)", distinv("--help").out, re.MULTILINE)
     known = {*TABLES, *BY_NUMBER, *NO_NAMES, *OF_SERVERS, *OF_TESTS, "top", "shortfalls", "undo"}
     known.add("dispatch")  # It prints the same receipt as `transfer`.
+    known.add("take-back")  # It prints the same receipt as `reverse`.
     assert known == set(commands)
 
 
