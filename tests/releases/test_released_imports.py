@@ -18,7 +18,7 @@ SALES = {"kind": "orders", "unnumbered_sales": True}
 OLD_IMPORT = """
 import ast, os, sys
 from distinv import InventoryStore
-from distinv.files.booking.jobs.batches import BatchImport
+from distinv.files.booking.batches import BatchImport
 
 folder, now_us, options, batches = ast.literal_eval(sys.argv[1])
 every = BatchImport.batches
