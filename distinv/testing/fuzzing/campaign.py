@@ -7,6 +7,7 @@ import traceback
 from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import ProcessPoolExecutor
+from multiprocessing import get_context
 from pathlib import Path
 
 from attrs import define, field, frozen
@@ -198,7 +199,8 @@ def _reports(target: Target, shares: list[tuple[int, int]], jobs: int) -> Iterat
             yield run_seed(target.name, seed, count)
         return
     names, seeds, counts = [target.name] * len(shares), *zip(*shares)
-    with ProcessPoolExecutor(jobs) as workers:
+    # The default, a fork server, fails if the path of the temporary directory is long.
+    with ProcessPoolExecutor(jobs, get_context("spawn")) as workers:
         yield from workers.map(run_seed, names, seeds, counts)
 
 

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ProcessPoolExecutor
+from multiprocessing import get_context
 
 
 def map_in_processes[Task, Result](
@@ -11,7 +12,8 @@ def map_in_processes[Task, Result](
     if jobs == 1:
         yield from map(run, tasks)
         return
-    with ProcessPoolExecutor(jobs or None) as workers:
+    # The default, a fork server, fails if the path of the temporary directory is long.
+    with ProcessPoolExecutor(jobs or None, get_context("spawn")) as workers:
         try:
             yield from workers.map(run, tasks)
         except BaseException:
