@@ -14,6 +14,8 @@ from distinv.testing.reference.rows import Row
 from distinv.testing.reference.state import OPEN_STATES, State
 from distinv.wire.key_lifetime import archivable_age_us
 
+_COMMANDS_PER_STEP_LINE = 100
+
 
 def archive(state: State, seq: int, fingerprint: int, step_lines: int) -> None:
     """Forget the history up to `seq` at once. The store's gradual removal must be invisible."""
@@ -71,7 +73,10 @@ def _draw(draw: Draw, state: State) -> Row:
     fingerprint = 0
     if seq in state.history and draw.random.random() < 0.9:
         fingerprint = _fingerprint(state, seq)
-    return {"seq": seq, "fingerprint": fingerprint, "step_lines": draw.one(1, 10, 1_000)}
+    # A long history needs larger steps, or its removal outlasts a simulation's final phase.
+    least_lines = (seq - state.archived_to) // _COMMANDS_PER_STEP_LINE
+    step_lines = max(draw.one(1, 10, 1_000), least_lines)
+    return {"seq": seq, "fingerprint": fingerprint, "step_lines": step_lines}
 
 
 ARCHIVE = Definition(archive, _draw)
