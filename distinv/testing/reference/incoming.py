@@ -19,7 +19,7 @@ from distinv.testing.reference.rejections import Rejection, check_within, find
 from distinv.testing.reference.rows import Row, matching
 from distinv.testing.reference.state import State
 
-_OTHER_MEANINGS = ("returned", "correction", "count", "cancelled", "canceled")
+_OTHER_MEANINGS = ("returned", "correction", "count", "cancelled", "canceled", "delivery corrected")
 _LOSSES = ("damaged", "expired", "shrinkage", "own use")
 
 

@@ -171,11 +171,21 @@ def test_delivery_of_next_week_is_rejected(shop, deliver, row, dry_run):
 @pytest.mark.parametrize("row", ["R-1,MUG,6", "R-1,TEA,8"])
 def test_corrected_note_is_never_a_negative_difference(shop, expected, deliver, row):
     report = deliver("R-1,MUG,8")
-    with pytest.raises(InvalidRequest, match="undo its import"):
+    with pytest.raises(InvalidRequest, match="replace its import"):
         deliver(row, documents={"R-1": "replace"})
     assert stock(shop) == received(shop) == {"MUG": 8}
     shop.undo_import(report.import_id)
     assert deliver(row).applied == 1
+
+
+@pytest.mark.parametrize("headings", ["delivery note,sku,quantity", "remark,sku,quantity"])
+@pytest.mark.parametrize(("row", "units"), [("R-1,MUG,6", {"MUG": 6}), ("R-1,CUP,3", {"CUP": 3})])
+def test_figures_of_a_record_follow_a_replacement(shop, expected, deliver, headings, row, units):
+    wrong = deliver("R-1,MUG,10", "R-1,CUP,4")
+    for dry_run in True, False, False:
+        assert not deliver(row, headings=headings, replaces=wrong.import_id, dry_run=dry_run).errors
+    assert stock(shop) == received(shop) == units
+    assert shop.get_incoming("R-1").state == "open"
 
 
 def test_note_that_grows_beyond_its_order_books_only_the_new_rows(shop, deliver):

@@ -497,7 +497,7 @@ def test_columns_can_be_listed_when_there_are_no_headings(
     text = "MUG;x;3\nPLATE;y;4\n"
     imported(goods, tmp_path, text, "receive", columns=["sku", "", "quantity"])
     assert (stock(goods)["MUG"], stock(goods)["PLATE"]) == (13, 9)
-    imported(goods, tmp_path, "MUG\nMUG\n", "receive", columns=["sku"])
+    imported(goods, tmp_path, "MUG\nMUG\n", "receive", columns=["sku"], source="scanner")
     assert stock(goods)["MUG"] == 15
 
 

@@ -28,6 +28,6 @@ def continue_spans(table: Table, plan: Plan) -> None:
                 original = Span(since_us, booked.moved_us, own.name or UNDATED)
             spans.record(line, original)
             time_us: int | None = booked.moved_us
-            if spans.narrowed(original) != original:
+            if original.name:  # The servers would take a very recent time for the present.
                 time_us = spans.booking_time_us(original)
             rows[:] = [replace(row, about=replace(row.about, occurred=time_us)) for row in rows]

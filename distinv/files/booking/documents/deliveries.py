@@ -1,5 +1,6 @@
 """Find the deliveries and adjustments of a file in the ledger."""
 
+from collections import Counter
 from collections.abc import Awaitable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from math import ceil
@@ -8,7 +9,7 @@ from typing import Any
 from distinv._util.messages import Message
 from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
-from distinv.api.history.latest import BriefEntry, brief_entries_since, latest_entries
+from distinv.api.history.latest import BriefEntry, brief_entries_since, full_entries, latest_entries
 from distinv.api.history.reading import archived_to, is_archived
 from distinv.files.booking.counts.moved import own_time_us
 from distinv.files.booking.documents.attempts import (
@@ -17,6 +18,7 @@ from distinv.files.booking.documents.attempts import (
     sent_batches,
     with_expired,
 )
+from distinv.files.booking.documents.corrected import FRESH_US, ComparedFile, ask_if_corrected
 from distinv.files.booking.documents.document import Moment, earliest_us, moment_of
 from distinv.files.booking.documents.plan import Plan, Shelf, split
 from distinv.files.booking.documents.rules import RECENT_US, REPEATED_FILE, Numbers, Rules
@@ -27,7 +29,7 @@ from distinv.files.booking.history.booked_rows import (
     rows_in,
     with_parts,
 )
-from distinv.files.booking.history.marks import UNNUMBERED, imported_kind, read_mark
+from distinv.files.booking.history.marks import UNNUMBERED, imported_kind, read_mark, recorded_name
 from distinv.files.booking.report.rejected_lines import import_completed_by
 from distinv.files.booking.stock.preview import sum_by_level
 from distinv.files.formats.date_spellings import read_time
@@ -48,7 +50,13 @@ class Deliveries:
     """The documents of a file of the kind "receive" or "adjust"."""
 
     def __init__(
-        self, backend: Backend, table: Table, rows: Iterable[ImportRow], reference: str, kits: Kits
+        self,
+        backend: Backend,
+        table: Table,
+        rows: Iterable[ImportRow],
+        zero_rows: Iterable[ImportRow],
+        reference: str,
+        kits: Kits,
     ) -> None:
         """`reference` is that of the rows that state none. This reads all rows, and so blocks."""
         self._backend = backend
@@ -56,7 +64,12 @@ class Deliveries:
         self._kits = kits
         self._now_us = backend.clock_us()
         self._documents = split(self._with_keys(rows, reference))
-        levels = [level for new in self._documents for (level, _), _ in new.rows]
+        self.document_count = len(self._documents)
+        keys = {(new.number, new.day) for new in self._documents}
+        zeros = split(self._with_keys(zero_rows, reference))
+        self._emptied = [new for new in zeros if (new.number, new.day) not in keys]
+        """The documents whose quantities are all 0. They book nothing, but may be corrections."""
+        levels = [level for new in self._documents + self._emptied for (level, _), _ in new.rows]
         self._skus = list({sku: None for sku, _ in levels})
         self._locations = {location for _, location in levels}
         self._part_of = import_completed_by(table)
@@ -78,6 +91,17 @@ class Deliveries:
         plan = Plan(self._table.options.source_name)
         plan.add_new(self._documents)
         return plan
+
+    def keep_spans(self, plan: Plan, replaced: Sequence[BookedRow]) -> None:
+        """Give each corrected document the span of its original, unless it states another day."""
+        by_day = {row.mark.document.key: row for row in replaced}
+        by_key = {(row.entry.reference, row.mark.document.key): row for row in replaced}
+        for new in self._documents:
+            day = new.day
+            if not day and len(by_day) == 1:
+                (day,) = by_day
+            if original := by_key.get((new.number, day)) or by_day.get(day):
+                plan.keep_span(new, original)
 
     async def choose(
         self, attempts: Sequence[Attempt], lines_by_batch: Sequence[Collection[int]], is_whole: bool
@@ -124,7 +148,7 @@ class Deliveries:
         if is_hidden:
             return (fresh, self.as_new()) if self._is_further_goods(last) else (last, retry)
         is_elsewhere = bool(own) and self._locations.isdisjoint(row.entry.location for row in own)
-        if is_elsewhere and last.is_recent(self._now_us):
+        if is_elsewhere and last.is_recent(self._now_us) and not self._table.options.replaces:
             return last, retry  # The keys of the batches reject it.
         return fresh, await compare(fresh)
 
@@ -220,10 +244,11 @@ class Deliveries:
 
     async def _load(self, samples: Iterable[LedgerEntry], attempts: Iterable[Attempt]) -> None:
         backend = self._backend
-        documents = self._documents
+        documents = self._documents + self._emptied
         numbers = dict.fromkeys(new.number for new in documents if new.number)
         unnumbered = [new for new in documents if not new.number]
         since_us = min(self._now_us - RECENT_US, earliest_us(unnumbered) or self._now_us)
+        fresh_us = self._now_us - FRESH_US
         versions = {new.version for new in unnumbered}
         searches: dict[object, dict[str, Any]] = {each: {"reference": each} for each in numbers}
         for entry in samples:
@@ -232,24 +257,27 @@ class Deliveries:
                 since_us = min(since_us, time_us_of(entry.at))
             if not mark.import_id or time_us_of(entry.at) < since_us:
                 continue
-            if not entry.reference:  # Up to release 1.1, unnumbered rows had no reference.
+            is_fresh = time_us_of(entry.at) >= fresh_us and not backend.is_partitioned
+            if is_fresh or not entry.reference:  # Release 1.1 gave unnumbered rows no reference.
                 searches[entry.seq] = {"since": entry.seq, "until": entry.seq}
-            elif unnumbered and entry.reference != UNNUMBERED:  # A note may have lost its number.
+            # A note may have lost its number, or had a wrong one.
+            if (is_fresh or unnumbered) and entry.reference not in (None, "", UNNUMBERED):
                 searches[entry.reference] = {"reference": entry.reference}
-        entries = list(dict.fromkeys(await entries_of(backend, searches.values())))
+        entries = await entries_of(backend, searches.values())
         origins = [read_mark(entry.note or "").document.origin for entry in entries]
         screen = Screen(
             kind=self._table.kind,
             documents=documents,
             locations=self._locations,
             kits=self._kits,
+            fresh_us=fresh_us,
             import_ids={self._part_of, *origins, *[each.import_id for each in attempts]},
         )
         recent: list[BriefEntry] = []
         for cluster in dict.fromkeys(map(backend.cluster_of, self._skus)):
             recent += await brief_entries_since(cluster, since_us, reference=UNNUMBERED)
         entries += await screen.entries_in(backend, recent)
-        rows = with_parts(await rows_in(backend, entries), self._kits)
+        rows = with_parts(await rows_in(backend, list(dict.fromkeys(entries))), self._kits)
         source = self._table.options.source_name
         self._booked = [row for row in rows if row.mark.document.source == source]
 
@@ -265,12 +293,23 @@ class Deliveries:
             entries += await search(reference=UNNUMBERED, until=entries[-1].seq)
         for recent in await self._backend.run_each(self._recent_entries, others):
             entries += recent
+        sampled = Counter(entry.sku for entry in entries)
+        busy = [sku for sku, count in sampled.items() if count >= _SAMPLED_ENTRIES]
+        if busy:  # A note with a wrong number keeps its items, so one of them is enough.
+            entries += await self._fresh_entries(busy[0])
         kind = self._table.kind
         return [entry for entry in entries if imported_kind(entry.kind, entry.delta) == kind]
 
     async def _recent_entries(self, backend: Backend, sku: str) -> list[LedgerEntry]:
         since_us = self._now_us - RECENT_US
         return await latest_entries(backend.cluster_of(sku), since_us, _SAMPLED_ENTRIES, sku=sku)
+
+    async def _fresh_entries(self, sku: str) -> list[LedgerEntry]:
+        """Return the entries that the file may correct, however many sales have followed them."""
+        cluster = self._backend.cluster_of(sku)
+        rows = await brief_entries_since(cluster, self._now_us - FRESH_US, sku=sku)
+        kind = self._table.kind
+        return full_entries([row for row in rows if imported_kind(row.kind, row.delta) == kind])
 
     def _compare(self, attempts: Sequence[Attempt], chosen: Attempt, *, is_whole: bool) -> Plan:
         table = self._table
@@ -284,7 +323,7 @@ class Deliveries:
             if entry.kind != table.kind and not is_correction:
                 continue
             # The option `after_undo` settles what an undo has left of this file.
-            if row.mark.import_id in chosen.undone:
+            if row.mark.import_id in (*chosen.undone, table.options.replaces):
                 continue
             if number in numbers or entry.location in self._locations:
                 shelf.add(row.mark.import_id, number, Moment(row.mark.document.key), row)
@@ -296,10 +335,28 @@ class Deliveries:
             has_order_dates=_has_order_dates(table),
             retried=[each.import_id for each in attempts if each.is_recent(self._now_us)],
             part_of=self._part_of,
+            may_undo=self._may_undo and is_whole and self.document_count == 1,
         )
         plan = Plan(table.options.source_name)
         plan.compare(self._documents, shelf, rules, is_whole=is_whole)
+        is_retry = chosen.begun_us is not None or bool(rules.retried)
+        if self._may_correct and not is_retry:
+            name = recorded_name(table.options.file_name or "")
+            file = ComparedFile(name, self._documents, self._emptied)
+            ask_if_corrected(file, shelf, plan, rules, may_undo=self._may_undo)
         return plan
+
+    @property
+    def _may_correct(self) -> bool:
+        """Whether nothing says yet how the file relates to earlier imports."""
+        return not self._part_of and self._table.options.replaces is None
+
+    @property
+    def _may_undo(self) -> bool:
+        """Whether `replaces` is a possible answer."""
+        claims = self._backend.claims
+        has_right = claims is None or claims.may("count")
+        return self._may_correct and has_right and not self._backend.is_partitioned
 
 
 def _skip_or_book(name: str, text: str) -> Question:

@@ -9,13 +9,15 @@ from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from functools import partial
 
+from attrs import evolve
+
 from distinv._util.messages import Message, join_messages
 from distinv.api import query_builders
 from distinv.api.arguments import as_happened
 from distinv.api.backend import Backend
 from distinv.errors import InvalidRequest, QuantityExceeded, UnknownIncoming, VersionMismatch
 from distinv.files.booking.documents.plan import Plan
-from distinv.files.booking.history.booked_rows import entries_of, rows_in
+from distinv.files.booking.history.booked_rows import BookedRow, entries_of, rows_in
 from distinv.files.booking.history.marks import UNNUMBERED
 from distinv.files.booking.report.tally import Tally
 from distinv.files.booking.stock.names import ignoring
@@ -66,6 +68,19 @@ class ExpectedGoods:
                 for row in note:
                     self._tally.ignore(row.line, Message("whose goods were already entered"))
 
+    def assume_undone(self, replaced: Iterable[BookedRow]) -> None:
+        """Take the rows of an import that is about to be undone off their records."""
+        units: Counter[tuple[str | None, str]] = Counter()
+        for row in replaced:
+            units[row.entry.reference, row.entry.sku] += row.units
+        for name, record in self.records.items():
+            lines = []
+            for line in record.lines:
+                received = max(0, line.received - units[name, line.sku])
+                outstanding = 0 if record.state == "closed" else max(0, line.expected - received)
+                lines.append(evolve(line, received=received, outstanding=outstanding))
+            self.records[name] = evolve(record, lines=tuple(lines))
+
     def record_of(self, row: ImportRow) -> Incoming | None:
         return self.records.get(self._name_of(row.about))
 
@@ -82,7 +97,7 @@ class ExpectedGoods:
             if any(row.quantity < 0 for row in note):
                 text = Message(
                     "the earlier version of these rows was received against {name!r}, and cannot "
-                    "be reduced; undo its import, and then import this file",
+                    "be reduced; let this file replace its import instead",
                     name=name,
                 )
                 raise InvalidRequest(text)

@@ -70,6 +70,10 @@ class Shelf:
             return decision
         return Decision("replace", [old for old in booked if old.origin == origin])
 
+    @property
+    def documents(self) -> list[BookedDocument]:
+        return self._with_number("")
+
     def _candidates(self, new: Document, rules: Rules) -> list[BookedDocument]:
         if rules.is_sales and not rules.part_of:
             return list(self._documents.get(("", new.day), {}).values())
@@ -107,6 +111,8 @@ class Plan:
         self._changed: dict[int, list[ImportRow]] = {}
         """The rows that remain of each line that is not simply booked."""
         self.continued: dict[int, Continued] = {}
+        self.matched: set[BookedDocument] = set()
+        """The booked documents that the file repeats or changes."""
         self.seq = 0
         """The seq of the latest command that has booked one of the skipped lines."""
 
@@ -160,12 +166,14 @@ class Plan:
             if has_shared_span and booked.units and not mark.origin:
                 by_day[mark.key] = booked
         for new in documents:
-            first = by_day.get(new.day)
-            if first is None:
-                continue
-            for row in [row for _, row in new.rows if row.line not in self._changed]:
-                self._changed.setdefault(row.line, []).append(row)
-                self.continued[row.line] = Continued(first, is_later=False)
+            if first := by_day.get(new.day):
+                self.keep_span(new, first)
+
+    def keep_span(self, new: Document, booked: BookedRow) -> None:
+        """Give the rows of a new document the span of a booked row."""
+        for row in [row for _, row in new.rows if row.line not in self._changed]:
+            self._changed.setdefault(row.line, []).append(row)
+            self.continued[row.line] = Continued(booked, is_later=False)
 
     def compare(
         self, documents: Sequence[Document], shelf: Shelf, rules: Rules, *, is_whole: bool
@@ -196,6 +204,7 @@ class Plan:
     def _change(self, new: Document, decision: Decision, rules: Rules, *, is_whole: bool) -> None:
         old = decision.earlier[0]
         self.seq = max(self.seq, old.latest.entry.seq)
+        self.matched.update(decision.earlier)
         for _, row in new.rows:
             self._changed[row.line] = []
         if decision.action == "skip":

@@ -47,6 +47,14 @@ def named_source(question: Question, name: str) -> Answer:
     return Answer(label, {**options, "source": name})
 
 
+def replacing_label(old: BookedDocument) -> Message:
+    return Message(
+        "book the difference, because they replace import {import_id} of {day}",
+        import_id=old.latest.mark.import_id,
+        day=f"{old.latest.entry.at.astimezone():%F %R}",
+    )
+
+
 def repeats_half(changes: Set[tuple[Slot, int]], booked: Totals) -> bool:
     """Return whether at least half of the booked totals are among a file's changes."""
     return 2 * len(booked.items() & changes) >= len(booked)
@@ -66,6 +74,8 @@ class Rules:
     """The ids of the imports that have just booked the very same file."""
     part_of: str = ""
     """The id of the import whose rejected lines the file has."""
+    may_undo: bool = False
+    """Whether the file is one document, which can take the place of a whole import."""
     period: tuple[str, str] = ("", "")
     """The first and last time in the file, which says nothing about other hours."""
 
@@ -244,6 +254,12 @@ class Rules:
             )
         return Question(REPEATED_FILE, new.name, text, tuple(self._answers(new, near)))
 
+    def _should_undo(self, new: Document, old: BookedDocument) -> bool:
+        """Return whether a correction replaces a whole import, rather than add rows to it."""
+        is_whole_import = len(old.imports) == 1 and old.latest.mark.document.file.documents == 1
+        keeps_rows = old.day == new.day and old.totals.items() <= new.totals.items()
+        return self.may_undo and is_whole_import and not keeps_rows
+
     def _answers(self, new: Document, near: Sequence[BookedDocument]) -> list[Answer]:
         def choosing(label: str, choice: str, **saved: str) -> Answer:
             return answer(label, documents={new.name: choice}, **saved)
@@ -252,13 +268,13 @@ class Rules:
         different = [old for old in near if self.totals_of([old], new) != new.totals]
         if self.part_of:
             different = []  # Rejected lines are only a part, and so cannot replace a document.
-        for old in different[-_IMPORTS_OFFERED:]:
-            label = Message(
-                "book the difference, because they replace import {import_id} of {day}",
-                import_id=old.latest.mark.import_id,
-                day=f"{old.latest.entry.at.astimezone():%F %R}",
-            )
-            answers.append(choosing(label, f"replace {old.origin}"))
+        offered = [old for old in near if old in different or self._should_undo(new, old)]
+        for old in offered[-_IMPORTS_OFFERED:]:
+            label = replacing_label(old)
+            if self._should_undo(new, old):
+                answers.append(answer(label, replaces=old.latest.mark.import_id))
+            else:
+                answers.append(choosing(label, f"replace {old.origin}"))
         if len(different) > 1 and (new.number or new.day):
             label = Message("book the difference, because they replace all of these imports")
             answers.append(choosing(label, "replace"))

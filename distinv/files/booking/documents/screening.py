@@ -29,6 +29,8 @@ class Screen:
     documents: Sequence[Document]
     locations: Collection[str]
     kits: Kits
+    fresh_us: int
+    """The file may correct any import since this time."""
     import_ids: Collection[str]
     """The imports that matter whatever their rows, such as earlier ones of the same file."""
 
@@ -54,12 +56,13 @@ class Screen:
         changes = {change for new in self.documents for change in new.totals.items()}
         slots = {slot for slot, _ in changes}
         overlapping = set()
-        for (import_id, _), booked in by_document.items():
+        days = {new.day for new in self.documents if new.day}
+        for (import_id, day), booked in by_document.items():
             totals = self._totals_of(booked)
             has_kits = any(row.sku in self.kits for row in booked)
             is_overlapping = not slots.isdisjoint(totals)
             may_resemble = is_overlapping and (len(totals) == 1 or repeats_half(changes, totals))
-            if has_kits or may_resemble:
+            if has_kits or may_resemble or day in days or booked[0].time_us >= self.fresh_us:
                 kept.add(import_id)
             elif is_overlapping:
                 overlapping.add(import_id)

@@ -44,6 +44,7 @@ from distinv.files.booking.history.marks import (
     catalog_step_of,
     import_undone_by,
     is_listed_shortfall,
+    read_mark,
     undone_key,
 )
 from distinv.inventory.protocol.causes import cause_of
@@ -235,6 +236,8 @@ class ImportHistory:
         run = self.run
         if batch is not None and batch.is_marked:
             self.recent_ids = dict.fromkeys([batch.import_id, *self.recent_ids][:_RECENT_IDS])
+            if batch.number:
+                self._read_correction(batch.import_id, command)
         undone_import = import_undone_by(command)
         if undone_import == self.import_id:
             self._read_undo(seq, command.effects)
@@ -253,6 +256,14 @@ class ImportHistory:
         # because a later reversal of it may return only the goods that it shipped.
         if seq in run.reversals and any(effect.is_sale for effect in command.effects):
             run.exchanges.add(seq)
+
+    def _read_correction(self, later_id: str, batch: PastCommand) -> None:
+        """Record whether another import's batch changes or replaces a document of this one."""
+        documents = [read_mark(effect.about.note).document for effect in batch.operations]
+        if any(document.origin == self.import_id for document in documents):
+            self.run.corrected_by.append(later_id)
+        if any(document.file.replaces == self.import_id for document in documents):
+            self.run.replaced_by.append(later_id)
 
     def _read_late_changes(self, command: PastCommand) -> None:
         """Record the movements that the import's counts contain, and that an undo releases."""

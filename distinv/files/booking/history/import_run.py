@@ -4,7 +4,7 @@
 """
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Literal, NamedTuple
 
 from attrs import Factory, define
@@ -172,6 +172,10 @@ class Run:
         """Each line that was recorded for such a level, by open stocktake and SKU."""
         self.undone_imports: set[str] = set()
         """Ids of the other imports that have been undone."""
+        self.corrected_by: list[str] = []
+        """Ids of the later imports that have booked a difference to one of its documents."""
+        self.replaced_by: list[str] = []
+        """Ids of the later imports that have taken its place."""
         self.discarded_stocktakes: set[int] = set()
         self.units: dict[str, tuple[str, int] | None] = {}
         """Unit and scale of each moved item at the time, or None if the history lacks them."""
@@ -190,6 +194,10 @@ class Run:
     def has_goods(self) -> bool:
         """Whether the import has moved or reserved goods, unlike one of items."""
         return bool(self.movements) or self.has_orders
+
+    def standing(self, import_ids: Iterable[str]) -> list[str]:
+        """Return those of some later imports that have not been undone."""
+        return [each for each in dict.fromkeys(import_ids) if each not in self.undone_imports]
 
     def owed(self) -> Counter[LevelKey]:
         """Return the changes that would complete the undo."""

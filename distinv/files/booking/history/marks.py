@@ -15,9 +15,11 @@ No other module reads a note, and two rules keep the user's text from counting a
 2. Each fact has a fixed place in the note. A text that would be read as a fact is put in quotes.
 
 Facts can be added, but never changed, because the ledgers of earlier releases have them. Up to
-release 1.1, there was no `document`, and a row's own note replaced the mark of a numbered batch.
+release 1.1, there was no `document`. A row's own note replaced the mark of a numbered batch, and up
+to 2.0 it still did so in a list. The first operation of each batch now has the mark.
 """
 
+import os
 import re
 from collections.abc import Sequence
 from functools import lru_cache
@@ -49,7 +51,7 @@ NAMED = "named_by_import"
 """The reason with which a list records that it knows items by name; see `name_records`."""
 _UNDO_KEY = "undo-import/"
 _BATCH_KEY = re.compile(r"(?P<import_id>.+):(?P<number>[0-9]+[ab]*)", re.DOTALL)
-_UNKEYED_NOTE = re.compile(r"import (?P<import_id>[0-9a-f]{16})")
+_RANDOM_ID = re.compile(r"[0-9a-f]{16}")
 _NOTE = re.compile(r"(?:(?P<text>.*); )?import (?P<import_id>.{1,128})", re.DOTALL)
 _GENERATED_ID = re.compile(r"(?:^|; )import [0-9a-f]{16}\Z")
 _DOCUMENT = re.compile(
@@ -59,8 +61,10 @@ _DOCUMENT = re.compile(
 _INTEGER = re.compile(r"[0-9]{1,19}")
 _DAY = re.compile(r"(?:^| )\(dated (?P<day>[^()]+)\)\Z")
 _UNLISTED = re.compile(r"(?:^| )\(unlisted items: (?P<skus>[^()]+)\)\Z")
-_UNLISTED_CHARS = 1_400
-"""The room for the SKUs in a note, which leaves enough for the day and the import's id."""
+_UNLISTED_CHARS = 1_200
+"""The room for the SKUs in a note, which leaves enough for the day, the file and the id."""
+_NAME_CHARS = 60
+_QUOTED_NAME_CHARS = 200
 _AMENDED = "order changed"
 _CANCELLED = "order cancelled"
 _SEPARATOR = "; import "
@@ -100,11 +104,6 @@ def note_of_import(import_id: str) -> str:
     return f"import {import_id}"
 
 
-def note_of_unkeyed_row(text: str) -> str:
-    """Return a row's note for a batch without a key, quoted if it would name another import."""
-    return f'"{text}"' if _UNKEYED_NOTE.fullmatch(text) else text
-
-
 def without_generated_id(note: str) -> str:
     """Return a note for display. An id that the user chose means something, and so stays."""
     return _GENERATED_ID.sub("", _DOCUMENT.sub("", note).removeprefix("; ").lstrip(" "))
@@ -123,6 +122,30 @@ def looks_marked(note: str) -> bool:
     return _NOTE.fullmatch(note) is not None
 
 
+class FileMark(NamedTuple):
+    """The file that a row comes from. Imports into partitions record none."""
+
+    name: str | None = None
+    """The name without its folder, as `recorded_name` returns it."""
+    replaces: str | None = None
+    """The id of the import that was undone to make way for this one."""
+    documents: int | None = None
+    """The number of documents in the file. A list is one, and orders do not state it."""
+    has_more: bool = False
+    """Whether another batch follows the row's own."""
+
+
+NO_FILE = FileMark()
+
+
+def recorded_name(name: str) -> str:
+    """Return the end of a file's name, as far as a note has room for it."""
+    name = os.fsencode(name[-_NAME_CHARS:]).decode(errors="replace")
+    while len(quote(name, safe="")) > _QUOTED_NAME_CHARS:
+        name = name[1:]
+    return name
+
+
 class DocumentMark(NamedTuple):
     """The document that a row belongs to, such as a delivery note. See `booking.documents`."""
 
@@ -139,12 +162,17 @@ class DocumentMark(NamedTuple):
     """For an entry of 0 units, the returned or cancelled units that were to add no stock."""
     stage: str = ""
     """For the sale of an order, "left" if its file has shown that the goods were shipped."""
+    file: FileMark = NO_FILE
 
     def written(self) -> str:
         """Return the part of a note that states these facts, or "" if there are none."""
-        stated = [
-            (name, value) for name, value in zip(self._fields, self) if value not in ("", None)
-        ]
+        facts = self._asdict() | {
+            "file": self.file.name,
+            "replaces": self.file.replaces,
+            "documents": self.file.documents,
+            "more": "yes" if self.file.has_more else None,
+        }
+        stated = [(name, value) for name, value in facts.items() if value not in ("", None)]
         fields = "".join([f" {name}={quote(str(value), safe='')}" for name, value in stated])
         return f" (document{fields})" if fields else ""
 
@@ -154,16 +182,25 @@ NO_DOCUMENT = DocumentMark()
 
 def _read_document(fields: str) -> DocumentMark:
     values = dict(field.split("=", 1) for field in fields.split())
-    since = values.get("since_us", "")
-    recorded = values.get("recorded_units", "")
+
+    def integer(name: str) -> int | None:
+        return int(values[name]) if _INTEGER.fullmatch(values.get(name, "")) else None
+
+    file = FileMark(
+        name=unquote(values.get("file", "")) or None,
+        replaces=unquote(values.get("replaces", "")) or None,
+        documents=integer("documents"),
+        has_more="more" in values,
+    )
     return DocumentMark(
         source=unquote(values.get("source", "")),
         key=unquote(values.get("key", "")),
         version=values.get("version", ""),
         origin=unquote(values.get("origin", "")),
-        since_us=int(since) if _INTEGER.fullmatch(since) else None,
-        recorded_units=int(recorded) if _INTEGER.fullmatch(recorded) else None,
+        since_us=integer("since_us"),
+        recorded_units=integer("recorded_units"),
         stage=values.get("stage", ""),
+        file=file,
     )
 
 
@@ -349,8 +386,9 @@ def _unkeyed_batch(operations: Sequence[PastEffect]) -> BatchId | None:
     if any(each.kind != Kind.SET_ON_HAND and not is_listed_shortfall(each) for each in operations):
         return None
     for effect in operations:
-        if found := _UNKEYED_NOTE.fullmatch(effect.about.note):
-            return BatchId(found["import_id"], "", is_marked=True)
+        import_id = read_mark(effect.about.note).import_id
+        if _RANDOM_ID.fullmatch(import_id) and names_import(effect.about.note, import_id):
+            return BatchId(import_id, "", is_marked=True)
     return None
 
 

@@ -8,7 +8,7 @@ for other rows than in an earlier run.
 from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from fractions import Fraction
 from functools import cached_property, partial
-from itertools import chain, groupby
+from itertools import chain, groupby, pairwise
 
 from attrs import evolve, frozen
 from msgspec.structs import replace
@@ -25,11 +25,14 @@ from distinv.files.booking.documents.attempts import Attempt, sent_batches
 from distinv.files.booking.documents.continued import continue_spans
 from distinv.files.booking.documents.deliveries import Deliveries
 from distinv.files.booking.documents.expected import ExpectedGoods
+from distinv.files.booking.history.booked_rows import BookedRow
 from distinv.files.booking.history.marks import (
+    NO_FILE,
     UNNUMBERED,
+    DocumentMark,
+    FileMark,
     ImportMark,
     note_of_import,
-    note_of_unkeyed_row,
 )
 from distinv.files.booking.history.reimport import was_used, without_booked
 from distinv.files.booking.jobs.importing import (
@@ -78,6 +81,7 @@ class Batch:
     """The reference of the rows that state none. It must not affect which rows form a batch."""
     has_marks: bool = True
     """Whether the movements name their documents, which they did not up to release 1.1."""
+    file: FileMark = NO_FILE
 
     def halves(self) -> list[Batch]:
         """Split in the middle, into parts with keys of their own."""
@@ -110,6 +114,9 @@ class Batch:
 
 class BatchedFile(Import):
     """An import whose commands are identified by their place in the file."""
+
+    replaced_rows: Sequence[BookedRow] = ()
+    """The rows of the import that this file replaces. Set them before `prepare`."""
 
     @cached_property
     def _unsent_keys(self) -> set[str]:
@@ -166,6 +173,7 @@ class BatchedFile(Import):
             await self.find_sent_batches()
             rows = await self._backend.run_blocking(self._arrived_rows)
             if not self.is_stopped:
+                self._expected.assume_undone(self.replaced_rows)
                 await self._expected.check(rows, self.plan, self.import_id)
         if self.kind.name == "set":
             await self.listed.before_preview(self.preview, self._units, self.pending_rows)
@@ -206,9 +214,12 @@ class BatchedFile(Import):
         rows_by_batch = await backend.run_blocking(partial(self._valid_rows, items, locations))
         rows = chain.from_iterable(rows_by_batch)
         reference = self._run.upload.reference
+        zero_rows = self.first_pass.zero_rows.values()
         deliveries = await backend.run_blocking(
-            partial(Deliveries, backend, self._table, rows, reference, self._names.kits)
+            partial(Deliveries, backend, self._table, rows, zero_rows, reference, self._names.kits)
         )
+        if self.file_mark != NO_FILE:
+            self.file_mark = self.file_mark._replace(documents=deliveries.document_count)
         lines = [{row.line for row in rows} for rows in rows_by_batch]
         if self._attempts:
             is_whole = not self.tally.rejected and not (self._is_rerun and (items or locations))
@@ -221,6 +232,7 @@ class BatchedFile(Import):
             await self._take_attempt(attempt, is_booked=is_booked)
         else:
             self.plan = await deliveries.plan_for_id(self._attempt, rows_by_batch)
+        deliveries.keep_spans(self.plan, self.replaced_rows)
         continue_spans(self._table, self.plan)
         self.tally.accept(self.plan.booked_lines(), replayed=True)
         self.tally.seq = self.plan.seq
@@ -308,6 +320,12 @@ class BatchedFile(Import):
         If the rejected lines go to a file, a batch that has only such lines is yielded empty, so
         that its key gets used up.
         """
+        for batch, following in pairwise(chain(self._filled_batches(), [None])):
+            assert batch is not None
+            has_more = following is not None and self.file_mark != NO_FILE
+            yield evolve(batch, file=self.file_mark._replace(has_more=has_more))
+
+    def _filled_batches(self) -> Iterator[Batch]:
         for number, chunk in enumerate(self._chunks(), 1):
             rest = self.plan.applied_to(chunk)
             active = [row for row in rest if row.line not in self.tally.ignored]
@@ -389,29 +407,36 @@ class BatchedFile(Import):
 
     def _ops(self, batch: Batch) -> list[Op]:
         """Return the operations of a batch, each with the rows to blame if it is rejected."""
-        rows = batch.rows
-        if not self._run.has_keys:
-            rows = [_with_harmless_note(row) for row in rows]
-        if batch.has_marks and self.kind.name in MOVEMENT_KINDS:
-            rows = self._marked(rows, batch.reference)
+        is_movement = self.kind.name in MOVEMENT_KINDS
+        rows = self._marked(batch) if is_movement and batch.has_marks else batch.rows
         common = Metadata(reference=batch.reference, note=note_of_import(self.import_id))
         ops = self.kind.ops(rows, common)
         if self.kind.name == "receive":
-            return [(self._expected.matched(operation), rows) for operation, rows in ops]
-        if self.kind.name != "items":
-            return ops
-        with_details: list[Op] = []
-        for item, item_rows in ops:
-            for operation in self.details.complete(item, item_rows[0].kit):
-                with_details.append((operation, item_rows))
-        return with_details
+            ops = [(self._expected.matched(operation), rows) for operation, rows in ops]
+        elif self.kind.name == "items":
+            ops = self._with_details(ops)
+        if not is_movement and batch.file != NO_FILE:
+            first, first_rows = ops[0]
+            mark = ImportMark(self.import_id, document=DocumentMark(file=batch.file))
+            about = replace(first.about, note=mark.note(first_rows[0].about.note))
+            ops[0] = replace(first, about=about), first_rows
+        return ops
 
-    def _marked(self, rows: Iterable[ImportRow], reference: str) -> list[ImportRow]:
+    def _with_details(self, items: Iterable[Op]) -> list[Op]:
+        ops: list[Op] = []
+        for item, rows in items:
+            ops += [(operation, rows) for operation in self.details.complete(item, rows[0].kit)]
+        return ops
+
+    def _marked(self, batch: Batch) -> list[ImportRow]:
         """Give each row the import's mark, and a reference by which a later import finds it."""
         marked = []
-        for (about, document), alike in groupby(rows, lambda row: (row.about, self.mark_of(row))):
-            note = ImportMark(self.import_id, document=document).note(about.note)
-            about = replace(about, reference=about.reference or reference or UNNUMBERED, note=note)
+        reference = batch.reference or UNNUMBERED
+        alike_rows = groupby(batch.rows, lambda row: (row.about, self.mark_of(row)))
+        for (about, document), alike in alike_rows:
+            mark = ImportMark(self.import_id, document=document._replace(file=batch.file))
+            note = mark.note(about.note)
+            about = replace(about, reference=about.reference or reference, note=note)
             marked += [replace(row, about=about) for row in alike]
         return marked
 
@@ -420,9 +445,7 @@ class BatchedFile(Import):
 
     def _command(self, batch: Batch, no_op: Operation | None = None) -> Call[Accepted]:
         """Build the command for a batch, or a no-op with its key. It is safe to retry."""
-        # An undo finds a batch by its key or by its note, which rows can replace with their own.
-        needs_key = self._run.has_keys or all(row.about.note for row in batch.rows)
-        key = self._key_of(batch) if needs_key else None
+        key = self._key_of(batch) if self._run.has_keys else None
         if no_op is not None:
             return calls.together([no_op], key)
         operations = [operation for operation, _ in self._ops(batch)]
@@ -431,10 +454,3 @@ class BatchedFile(Import):
 
 def _defines_kit(row: ImportRow) -> bool:
     return row.kit is not None and bool(row.kit.components)
-
-
-def _with_harmless_note(row: ImportRow) -> ImportRow:
-    """Keep a row's note from assigning its batch, which has no key, to another import."""
-    if not row.about.note:
-        return row
-    return replace(row, about=replace(row.about, note=note_of_unkeyed_row(row.about.note)))

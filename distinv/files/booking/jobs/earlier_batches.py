@@ -14,7 +14,7 @@ from distinv.inventory.protocol.commands import (
     Kind,
 )
 from distinv.inventory.protocol.level_key import LevelKey
-from distinv.inventory.protocol.reasons import CORRECTION, COUNT, meaning_of
+from distinv.inventory.protocol.reasons import COUNT, meaning_of
 
 
 def has_same_movements(batch: Batch, earlier: PastCommand, kind: str) -> bool:
@@ -29,7 +29,7 @@ def has_same_movements(batch: Batch, earlier: PastCommand, kind: str) -> bool:
         units[key_of(row), row.about.reference, row.about.reason] += row.quantity
     for effect in earlier.operations:
         about = effect.about
-        is_correction = about.reason == CORRECTION and read_mark(about.note).document.origin
+        is_correction = effect.kind == Kind.ADJUST and read_mark(about.note).document.origin
         if not effect.lines:
             return False
         reason = about.reason if about.reason in reasons else ""
@@ -43,9 +43,10 @@ def has_same_movements(batch: Batch, earlier: PastCommand, kind: str) -> bool:
 
 def variants_of(batch: Batch, earlier: PastCommand) -> Iterator[Batch]:
     """Yield the forms in which an earlier run of any release may have sent a batch."""
+    file = read_mark(earlier.operations[0].about.note).document.file  # It may have been renamed.
     for reference in _default_references(batch, earlier):
         for variant in batch, _with_undated_counts(batch, earlier), _without_times(batch):
-            yield evolve(variant, reference=reference)
+            yield evolve(variant, reference=reference, file=file)
 
 
 def _default_references(batch: Batch, earlier: PastCommand) -> list[str]:

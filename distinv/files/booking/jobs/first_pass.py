@@ -60,6 +60,8 @@ class FirstPass:
         """The further lines of each item that an `items` file lists more than once."""
         self.invalid: list[tuple[LevelKey, int]] = []
         """The level and number of each invalid line that would have been merged with others."""
+        self.zero_rows: dict[int, ImportRow] = {}
+        """The ignored movements of 0 units, by line. They may correct a booked document."""
         self._times: dict[LevelKey, int | None] = {}
         """The `occurred_at` of each level whose lines are added up."""
         self._unreadable: list[Question] = []
@@ -193,8 +195,13 @@ class FirstPass:
         if parsed.written:  # The quantity is checked once the decimal mark is known.
             self.table.number_format.note(parsed.written)
         else:
+            self.note_if_zero(parsed)
             self.kind.check(parsed.quantity)
         return parsed
+
+    def note_if_zero(self, row: ImportRow) -> None:
+        if not row.quantity and self.kind.wanted.subject == "changes":
+            self.zero_rows[row.line] = row
 
     def _check_missing_sku(self, row: Row) -> None:
         """Ignore or ask about a line without a SKU. Return if the user can only correct it."""

@@ -21,7 +21,7 @@ from distinv.errors import InsufficientStock, InvalidRequest, UnknownItem, Unkno
 from distinv.files.booking.counts.moved import span_of
 from distinv.files.booking.documents.attempts import Attempt, attempt_of, attempts_of
 from distinv.files.booking.documents.plan import Plan
-from distinv.files.booking.history.marks import DocumentMark
+from distinv.files.booking.history.marks import NO_FILE, DocumentMark, FileMark, recorded_name
 from distinv.files.booking.history.reimport import StillBooked, id_after_undos, still_booked
 from distinv.files.booking.jobs.first_pass import FirstPass
 from distinv.files.booking.jobs.spool import Spool
@@ -132,6 +132,14 @@ class Import(ABC):
                 self.import_id = sha256(named.encode()).hexdigest()[: len(table.digest)]
         else:
             self.import_id = token_hex(8)  # Each run is a new import, which has its own undo.
+        self.file_mark = NO_FILE
+        # On partitions, a retry must send the same notes, even if its file has been renamed.
+        if not backend.is_partitioned:
+            self.file_mark = FileMark(
+                name=recorded_name(table.options.file_name or "") or None,
+                replaces=table.options.replaces,
+                documents=None if kind.name == "orders" else 1,
+            )
         self._spool = Spool()
         self._attempt = Attempt(self.import_id)
         self._is_rerun = False
@@ -156,6 +164,11 @@ class Import(ABC):
     @property
     def _has_begun(self) -> bool:
         return self._attempt.begun_us is not None
+
+    @property
+    def possible_ids(self) -> list[str]:
+        """The ids under which this very file has been imported, or is about to be."""
+        return [self.import_id, *[attempt.import_id for attempt in self._attempts]]
 
     @property
     def is_stopped(self) -> bool:
@@ -388,6 +401,7 @@ class Import(ABC):
                 row = self._converted(row)
             except NothingToDo as nothing:
                 self.tally.ignore(row.line, text_of(nothing))
+                self.first_pass.note_if_zero(row)
             except InvalidRequest as error:
                 self.tally.reject_for(row.line, error)
             yield row
@@ -412,9 +426,7 @@ class Import(ABC):
 
     def mark_of(self, row: ImportRow) -> DocumentMark:
         """Return the facts about a row's document and span that the ledger keeps."""
-        mark = self.plan.mark_of(row)
-        since_us = self._since_us(row)
-        return mark if since_us == mark.since_us else mark._replace(since_us=since_us)
+        return self.plan.mark_of(row)._replace(since_us=self._since_us(row), file=self.file_mark)
 
     def _since_us(self, row: ImportRow) -> int | None:
         """Return the start of a row's span, or None if it is an instant."""

@@ -15,7 +15,7 @@ from distinv.api.arguments import all_happened
 from distinv.api.calls import Call
 from distinv.errors import TooManyLines
 from distinv.files.booking.history.backorders import WaitingMemo, WaitingOrder, changing
-from distinv.files.booking.history.marks import DocumentMark, ImportMark
+from distinv.files.booking.history.marks import DocumentMark, FileMark, ImportMark
 from distinv.files.booking.history.quantities import units_of
 from distinv.files.booking.jobs.importing import BATCH_BYTES
 from distinv.files.booking.orders.ledger import order_key
@@ -55,8 +55,8 @@ def _empty_entry(level: LevelKey, about: Metadata) -> Operation:
 
 
 @lru_cache(16)
-def _plain_note(import_id: str) -> str:
-    return ImportMark(import_id).note()
+def _plain_note(import_id: str, file: FileMark) -> str:
+    return ImportMark(import_id, document=DocumentMark(file=file)).note()
 
 
 @lru_cache(256)
@@ -84,6 +84,7 @@ class OrderCommands:
     unlisted_in: Callable[[str], tuple[str, ...]]
     """Returns the SKUs that were left out of the order with a reference."""
     mark_of: Callable[[ImportRow], DocumentMark]
+    file: FileMark
     happened: bool = False
 
     def sale(self, plan: OrderPlan, key: str) -> Call[Accepted]:
@@ -128,7 +129,7 @@ class OrderCommands:
         return changing(reserving.before, reserving.units, memo, self._about(reference), parcels)
 
     def _about(self, reference: str) -> Metadata:
-        return Metadata(reference=reference, note=_plain_note(self.import_id))
+        return Metadata(reference=reference, note=_plain_note(self.import_id, self.file))
 
     def shipping(
         self, order: WaitingOrder, rows: Sequence[ImportRow], since_us: int, key: str

@@ -120,7 +120,12 @@ class OrderImport(Import):
         self._refunds = Refunds(self.first_pass, self.ledger, self.shipping)
         self.unlisted = UnlistedItems(self.first_pass, self._names, self.ledger)
         self.commands = OrderCommands(
-            self.import_id, self.kind, self.unlisted.skus_of, self.mark_of, self._run.happened
+            self.import_id,
+            self.kind,
+            self.unlisted.skus_of,
+            self.mark_of,
+            self.file_mark,
+            self._run.happened,
         )
 
     def _reject_names(self, items: Mapping[str, Problem], locations: Mapping[str, Problem]) -> None:

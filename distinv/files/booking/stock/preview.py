@@ -148,6 +148,18 @@ class Preview:
             self._move(key, change)
         return []
 
+    async def assume(self, changes: Mapping[LevelKey, int], reported: Figures) -> None:
+        """Begin with the changes of an undo, which the `reported` figures must include too."""
+        await self._load_levels(self._missing(changes))
+        self._tracks_stock = True  # Even a delivery can now leave a shortfall.
+        for (sku, location), change in changes.items():
+            level = self._levels.get((sku, location), _NO_STOCK)
+            self._move((sku, location), change)
+            if reported is not self.figures:  # The servers' answers add only the file's changes.
+                reported.add(sku, location, change, change)
+                reported.add_shortfall((sku, location), level.free, change)
+                reported.before[location][sku] = level.net
+
     def fulfill(self, rows: Iterable[ImportRow]) -> None:
         """Simulate the shipment of waiting units, which no shortage can reject."""
         for key, change in self._changes_of(rows).items():

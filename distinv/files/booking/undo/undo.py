@@ -84,6 +84,12 @@ async def undo_import(
     backend: Backend, import_id: str, *, dry_run: bool, after: int = 0, happened: bool = False
 ) -> UndoReport:
     """See `AsyncInventory.undo_import`. The import's commands up to the seq `after` stay booked."""
+    history = await undoable_history(backend, import_id, after)
+    return await Undo(backend, history, dry_run, happened).run()
+
+
+async def undoable_history(backend: Backend, import_id: str, after: int = 0) -> ImportHistory:
+    """Read an import from the history. Raises InvalidRequest or NotFound unless it has an undo."""
     # An undo names the commands to reverse by their seqs, but each partition has its own seqs.
     if backend.is_partitioned:
         raise InvalidRequest(
@@ -99,7 +105,7 @@ async def undo_import(
     history = ImportHistory(import_id, after)
     await history.catch_up(backend)
     _check_undoable(history)
-    return await _Undo(backend, history, dry_run, happened).run()
+    return history
 
 
 def _check_undoable(history: ImportHistory) -> None:
@@ -117,6 +123,13 @@ def _check_undoable(history: ImportHistory) -> None:
         if recent := ", ".join(history.recent_ids):
             text = Message("{problem}. The latest imports are: {ids}", problem=text, ids=recent)
         raise NotFound(text)
+    if later := history.run.standing(history.run.corrected_by):
+        text = Message(
+            "import {later} has corrected import {import_id}; undo that one first",
+            later=later[-1],
+            import_id=history.import_id,
+        )
+        raise InvalidRequest(text)
     if history.run.stocktake is not None:
         text = Message(
             "import {import_id!r} only recorded counts in stocktake {number}; discard the "
@@ -127,7 +140,7 @@ def _check_undoable(history: ImportHistory) -> None:
         raise InvalidRequest(text)
 
 
-class _Undo:
+class Undo:
     """One call of `undo_import`, for an import that has been found in the history."""
 
     def __init__(

@@ -29,7 +29,7 @@ from distinv.inventory.protocol import commands, rules
 from distinv.inventory.protocol.commands import NO_METADATA, LineRow, Metadata, Operation, PutItem
 from distinv.inventory.protocol.declarations import ArrayStruct
 from distinv.inventory.protocol.level_key import LevelKey
-from distinv.inventory.protocol.reasons import CORRECTION
+from distinv.inventory.protocol.reasons import DELIVERY_CORRECTED
 from distinv.model import MAIN, Count, Question
 
 ImportKind: TypeAlias = Literal["items", "receive", "adjust", "set", "orders", "count"]
@@ -345,7 +345,7 @@ def _deliveries(rows: Sequence[ImportRow], common: Metadata) -> list[Op]:
     ops: list[Op] = []
     for is_surplus, group in groupby(rows, lambda row: row.quantity < 0):
         if is_surplus:
-            correction = msgspec.structs.replace(common, reason=CORRECTION)
+            correction = msgspec.structs.replace(common, reason=DELIVERY_CORRECTED)
             ops += _merged(commands.Adjust, list(group), correction)
         else:
             ops += _merged(commands.Receive, list(group), common)

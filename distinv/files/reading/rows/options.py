@@ -58,6 +58,8 @@ def check_options(options: ImportOptions) -> None:
     check_separator(options.separator)
     check_scale(options.new_item_scale)
     check_source(options.source)
+    if not isinstance(options.file_name, str | None):
+        raise InvalidRequest(Message("file_name must be a string"))
     if options.documents is not None:
         _check_documents(options.documents)
     if options.statuses is not None:

@@ -1,0 +1,226 @@
+"""Corrected files: the option `replaces`, and the question for those who forget it."""
+
+from datetime import timedelta
+
+import pytest
+from support.files.deliveries import DAY_US, NOTE, PLAIN, DeliveryShop
+from support.files.order_imports import WEEKS_US
+
+from distinv import AnswerNeeded, ImportRejected, InvalidRequest, Line, NotFound
+from distinv.files.booking.history.marks import read_mark
+from distinv.files.booking.jobs import batching
+from distinv.model import datetime_of
+
+DATED = f"date,{NOTE}"
+HOUR_US = DAY_US // 24
+
+
+@pytest.fixture
+def shop(tmp_path):
+    with DeliveryShop(tmp_path) as store:
+        store.now.now_us += WEEKS_US
+        yield store
+
+
+def day(shop, days_ago):
+    return f"{datetime_of(shop.now.now_us).astimezone() - timedelta(days=days_ago):%F}"
+
+
+def last_entry(shop):
+    return list(shop.iter_ledger())[-1]
+
+
+@pytest.mark.parametrize("kind", ["receive", "adjust"])
+@pytest.mark.parametrize(
+    ("rows", "received"), [("A,12", [12, 0, 0]), ("C,120", [0, 0, 120]), ("A,0", [0, 0, 0])]
+)
+def test_replacement_leaves_only_the_corrected_rows(shop, kind, rows, received):
+    wrong = shop.deliver(PLAIN, "A,120", kind)
+    preview = shop.deliver(PLAIN, rows, kind, replaces=wrong.import_id, dry_run=True)
+    assert shop.received() == [120, 0, 0]
+    report = shop.deliver(PLAIN, rows, kind, replaces=wrong.import_id)
+    assert preview.totals == report.totals == {"main": {"each": sum(received) - 120}}
+    assert preview.largest_changes == report.largest_changes
+    assert not shop.deliver(PLAIN, rows, kind, replaces=wrong.import_id).applied
+    assert shop.received() == received
+
+
+@pytest.mark.parametrize("is_difference", [False, True])
+def test_report_shows_only_the_corrected_delivery(shop, is_difference):
+    start = last_entry(shop).seq
+    wrong = shop.deliver(NOTE, "7,A,120")
+    answer = {"repeated_file": "replace"} if is_difference else {"replaces": wrong.import_id}
+    shop.deliver(NOTE, "7,A,12", **answer)
+    path = shop.folder / "report.jsonl"
+    shop.export(path, what="report", since=start + 1)
+    (line,) = [line for line in path.read_text().splitlines() if '"A"' in line]
+    assert '"received":12,' in line.replace(" ", "")
+    assert "108" not in line
+
+
+def test_preview_warns_of_goods_that_were_sold_but_never_came(shop):
+    shop.put_item("NEW")
+    wrong = shop.deliver(PLAIN, "NEW,10")
+    shop.ship({"NEW": 7})
+    for dry_run in True, False:
+        report = shop.deliver(PLAIN, "NEW,4", replaces=wrong.import_id, dry_run=dry_run)
+        assert report.new_shortfalls == (Line("NEW", 3, "main"),)
+    assert shop.level("NEW").shortfall == 3
+
+
+@pytest.mark.parametrize("reason", ["count", None])
+def test_replacement_after_a_count_keeps_the_counted_stock(shop, reason):
+    wrong = shop.deliver(PLAIN, "A,120")
+    shop.now.now_us += HOUR_US
+    shop.set_on_hand("A", 40, force=True, reason=reason)
+    shop.now.now_us += HOUR_US
+    shop.deliver(PLAIN, "A,12 B,3", replaces=wrong.import_id)
+    assert shop.level("A").on_hand == 40
+    assert shop.received()[1] == 3
+
+
+def test_each_note_of_a_file_keeps_its_own_time(shop):
+    def spans_of(report):
+        return {
+            entry.sku: (read_mark(entry.note).document.since_us, entry.occurred_at or entry.at)
+            for entry in shop.iter_ledger(since=report.seq)
+        }
+
+    first, second = day(shop, 5), day(shop, 2)
+    wrong = shop.deliver(DATED, f"{first},7,A,10 {second},8,B,10")
+    spans = spans_of(wrong)
+    assert spans["A"] != spans["B"]
+    shop.now.now_us += HOUR_US
+    right = shop.deliver(DATED, f"{first},7,A,1 {second},8,B,1", replaces=wrong.import_id)
+    assert spans_of(right) == spans
+
+
+def test_corrected_file_keeps_the_number_and_the_source(shop):
+    wrong = shop.deliver(NOTE, "7,A,120", source="Clay Works")
+    shop.deliver(PLAIN, "A,12", replaces=wrong.import_id)
+    assert last_entry(shop).reference == "7"
+    assert shop.deliver(NOTE, "7,A,12", source="Clay Works").replayed == 1
+
+
+def test_interrupted_replacement_is_finished_by_a_rerun(shop, monkeypatch):
+    def interrupt(done, total):
+        if done:
+            raise KeyError
+
+    monkeypatch.setattr(batching, "BATCH_ROWS", 1)
+    wrong = shop.deliver(PLAIN, "A,120 B,60")
+    rows = "A,1 " * 12 + "B,6"
+    with pytest.raises(KeyError):
+        shop.deliver(PLAIN, rows, replaces=wrong.import_id, progress=interrupt)
+    assert shop.received()[1] == 0
+    shop.deliver(PLAIN, rows, replaces=wrong.import_id)
+    assert shop.received() == [12, 6, 0]
+
+
+def test_invalid_corrected_file_undoes_nothing(shop):
+    wrong = shop.deliver(PLAIN, "A,120")
+    with pytest.raises(ImportRejected):
+        shop.deliver(PLAIN, "A,12 UNKNOWN,1", replaces=wrong.import_id)
+    assert shop.received() == [120, 0, 0]
+
+
+def test_import_is_replaced_only_once(shop):
+    wrong = shop.deliver(PLAIN, "A,120")
+    second = shop.deliver(PLAIN, "A,12", replaces=wrong.import_id)
+    with pytest.raises(InvalidRequest, match=f"import {second.import_id} has already replaced"):
+        shop.deliver(PLAIN, "A,11", replaces=wrong.import_id)
+    shop.deliver(PLAIN, "A,11", replaces=second.import_id)
+    assert shop.received() == [11, 0, 0]
+
+
+def test_replacements_that_cannot_work_are_refused(shop):
+    shop.deliver(PLAIN, "A,120", import_id="monday")
+    with pytest.raises(InvalidRequest, match="cannot replace itself"):
+        shop.deliver(PLAIN, "A,12", import_id="monday", replaces="monday")
+    with pytest.raises(InvalidRequest, match="only deliveries and adjustments"):
+        shop.deliver(PLAIN, "A,12", "set", replaces="monday")
+    with pytest.raises(NotFound, match="no import with the id"):
+        shop.deliver(PLAIN, "A,12", replaces="tuesday")
+    listed = shop.deliver(PLAIN, "B,5", "set", occurred_at="now")
+    with pytest.raises(InvalidRequest, match="neither deliveries nor adjustments"):
+        shop.deliver(PLAIN, "B,12", replaces=listed.import_id)
+
+
+def test_import_whose_undo_would_leave_goods_is_not_replaced(shop):
+    shop.put_item("OLD")
+    wrong = shop.deliver(PLAIN, "A,120 OLD,5")
+    shop.ship({"OLD": 5})
+    shop.delete_item("OLD")
+    with pytest.raises(InvalidRequest, match="'OLD' would stay booked"):
+        shop.deliver(PLAIN, "A,12", replaces=wrong.import_id)
+    assert shop.received() == [120, 0, 0]
+
+
+@pytest.mark.parametrize(
+    ("rows", "received"),
+    [
+        ("{today},9,A,120 {today},9,B,6", [120, 6, 0]),
+        ("{yesterday},7,A,120 {yesterday},7,B,6", [120, 6, 0]),
+        ("{today},7,A,10 {today},7,B,1", [10, 1, 0]),
+        ("{today},7,A,0 {today},7,B,0", [0, 0, 0]),
+    ],
+    ids=["number", "date", "quantities", "zeros"],
+)
+def test_forgotten_option_is_asked_about(shop, rows, received):
+    days = {"today": day(shop, 1), "yesterday": day(shop, 2)}
+    shop.deliver(DATED, "{today},7,A,120 {today},7,B,6".format(**days))
+    shop.answer(DATED, rows.format(**days), "book the difference")
+    assert shop.received() == received
+
+
+@pytest.mark.parametrize(
+    ("label", "received"),
+    [("skip", [120, 0, 0]), ("book the difference", [0, 120, 0]), ("book them", [120, 120, 0])],
+)
+def test_corrected_sku_of_the_only_row_is_asked_about(shop, label, received):
+    shop.deliver(PLAIN, "A,120")
+    shop.answer(PLAIN, "B,120", label)
+    assert shop.received() == received
+
+
+@pytest.mark.parametrize("answer_for_all", ["skip", "replace"])
+def test_answer_for_all_documents_does_not_settle_a_guess(shop, answer_for_all):
+    shop.deliver(PLAIN, "A,1 B,2")
+    with pytest.raises(AnswerNeeded, match=r"may be a correction of 'note\.csv'"):
+        shop.deliver(PLAIN, "A,3 B,4", repeated_file=answer_for_all)
+
+
+def test_correction_is_found_behind_many_sales(shop):
+    shop.deliver(NOTE, "7,A,120")
+    for _ in range(110):
+        shop.ship({"A": 1})
+    shop.answer(NOTE, "9,A,120", "book the difference")
+    assert shop.received() == [10, 0, 0]
+
+
+@pytest.mark.parametrize(
+    ("kind", "headings", "rows"),
+    [
+        ("receive", PLAIN, "A,1"),
+        ("set", f"{PLAIN},note", "A,1,shelf"),
+        ("orders", f"order,{PLAIN}", "1001,A,1"),
+    ],
+)
+@pytest.mark.parametrize(
+    ("given", "recorded"),
+    [(None, "note.csv"), ("", None), ("März (2); import x.csv",) * 2, ("😀" * 99, "😀" * 16)],
+)
+def test_ledger_records_the_name_of_the_file(shop, kind, headings, rows, given, recorded):
+    report = shop.deliver(headings, rows, kind, file_name=given, occurred_at="now")
+    mark = read_mark(last_entry(shop).note)
+    assert (mark.import_id, mark.document.file.name) == (report.import_id, recorded)
+
+
+@pytest.mark.parametrize(
+    ("kind", "headings"), [("receive", PLAIN), ("set", PLAIN), ("items", "sku,name")]
+)
+def test_renamed_file_is_still_a_retry(shop, kind, headings):
+    options = {"import_id": "monday"} | ({} if kind == "items" else {"occurred_at": "now"})
+    shop.deliver(headings, "A,5", kind, **options)
+    again = shop.deliver(headings, "A,5", kind, file_name="copy.csv", **options)
+    assert (again.applied, again.replayed) == (0, 1)
