@@ -1,13 +1,16 @@
-"""Nothing that release 1.1 has imported is booked again."""
+"""Nothing that release 1.1 or 2.0 has imported is booked again."""
 
 import subprocess
 import sys
 from datetime import UTC, datetime
 
+import anyio
 import pytest
-from released import LATER_RELEASES, extract
+from released import LATER_RELEASES, RELEASES, extract
 
 from distinv import AnswerNeeded, InventoryStore
+from distinv.api.backend import backend_of
+from distinv.web.page.recent_imports import RecentImports
 
 pytestmark = pytest.mark.slow
 
@@ -16,11 +19,11 @@ HOUR_US = 3_600 * 10**6
 EXPIRY_HOURS = 200
 SALES = {"kind": "orders", "unnumbered_sales": True}
 OLD_IMPORT = """
-import ast, os, sys
+import datetime, os, sys
 from distinv import InventoryStore
 from distinv.files.booking.batches import BatchImport
 
-folder, now_us, options, batches = ast.literal_eval(sys.argv[1])
+folder, now_us, options, batches = eval(sys.argv[1])
 every = BatchImport.batches
 BatchImport.batches = lambda job: list(every(job))[:batches]
 with InventoryStore(os.path.join(folder, "shop.db"), clock=lambda: now_us) as store:
@@ -48,7 +51,7 @@ class Shop:
         self._file = folder / "file.csv"
 
     def import_with_release(self, text, batches=None, **options):
-        """Create the store with release 1.1, and import the first `batches` of a file."""
+        """Create the store with the release, and import the first `batches` of a file."""
         self._file.write_text(text)
         arguments = repr((str(self._folder), START_US, options, batches))
         subprocess.run([sys.executable, "-c", OLD_IMPORT, arguments], cwd=self._release, check=True)
@@ -136,3 +139,42 @@ def test_undated_sales_are_a_retry_at_first_and_a_question_later(shop):
     shop.import_with_release(text, **SALES)
     assert shop.import_after(1, text, **SALES) == [98, 100]
     assert shop.import_after(20, text, "book them", **SALES) == [96, 100]
+
+
+@pytest.fixture(params=[LATER_RELEASES["1.1"], RELEASES[10]])
+def either_shop(request, tmp_path, tmp_path_factory):
+    return Shop(tmp_path, extract(request.param, tmp_path_factory))
+
+
+def listed_imports(path):
+    imports = RecentImports()
+    with InventoryStore(path) as store:
+        anyio.run(imports.search, backend_of(store), 0, store.seq)
+    return imports.newest
+
+
+@pytest.mark.every_case
+@pytest.mark.parametrize("note", ["", "pallet"])
+def test_delivery_is_listed_and_can_be_replaced(either_shop, tmp_path, note):
+    text = f"sku,quantity,note\nA,{{}},{note}\n"
+    either_shop.import_with_release(text.format(120), kind="receive")
+    (listed,) = listed_imports(tmp_path / "shop.db")
+    assert (listed.kind, listed.is_whole) == ("receive", True)
+    assert either_shop.import_after(1, text.format(120), kind="receive") == [220, 100]
+    for _ in range(2):
+        stock = either_shop.import_after(2, text.format(12), kind="receive", replaces=listed.id)
+        assert stock == [112, 100]
+
+
+@pytest.mark.every_case
+@pytest.mark.parametrize(
+    ("kind", "text"),
+    [("set", "sku,on_hand,note\nA,5,shelf\nB,7,\n"), ("items", "sku,name\nA,Mug\n")],
+)
+def test_list_with_an_id_is_a_retry(either_shop, kind, text):
+    options = {"kind": kind, "import_id": "monday"}
+    if kind == "set":
+        options["occurred_at"] = datetime.fromtimestamp(START_US // 10**6, UTC)
+    either_shop.import_with_release(text, **options)
+    stock = either_shop.import_after(1, "sku,quantity\nA,1\n", kind="receive", occurred_at="now")
+    assert either_shop.import_after(2, text, **options) == stock

@@ -10,6 +10,7 @@ With `-s`, the output ends with a summary.
 
 import csv
 import os
+import re
 from collections import Counter
 from datetime import datetime
 from functools import partial
@@ -40,6 +41,8 @@ from distinv import ImportReport, InventoryStore
 FRESH_WEEKS = int(os.environ.get("DISTINV_IMPORT_WEEKS", "0"))
 WRONG_ITEMS_PER_WEEK_MAX = 5 / 200
 QUESTIONS_PER_WEEK_MAX = 3.5
+FORGOTTEN = "a late correction without a shared number or date, and without `replaces`"
+"""The owner forgets that option half of the time, so this limit is counted apart."""
 
 
 class Shop:
@@ -99,6 +102,9 @@ class Shop:
             options |= {"on_error": "skip", "refused_to": rejected}
         if paper.mends_rejected_lines:
             text = rejected.read_text("utf-8-sig").replace(UNREADABLE, str(goods[0].units), 1)
+        corrected = self.owner.import_corrected_by(paper.facts)
+        if corrected and paper.uses_replaces:
+            options["replaces"] = corrected
         may_ask = not paper.has_times or self._repeats_something(paper)
         asked_before = len(self.owner.asked)
         report = self._import(text, paper.saved, paper.facts, **options)
@@ -107,7 +113,23 @@ class Shop:
             self._add_fault("a file with times that repeats nothing was asked about")
         if self._has_twin(paper):
             self._limits |= {each.sku: "the very same note within 12 hours" for each in goods}
+        if corrected and not paper.uses_replaces and self._is_late_without_key(paper):
+            wrong_goods = [*goods, *paper.facts.corrects.goods]
+            self._limits |= {each.sku: FORGOTTEN for each in wrong_goods}
         self._entered.append(paper)
+
+    def _is_late_without_key(self, correction: Paper) -> bool:
+        """Return whether a correction comes after 20 hours, and shares no number or date.
+
+        The number and the date of a purchase order do not count.
+        """
+        (wrong,) = [each for each in self._entered if each.facts is correction.facts.corrects]
+        if correction.entered - wrong.entered < 20 * HOUR:
+            return False
+        if correction.text.startswith("PO,") or "Order date" in correction.text:
+            return True
+        keys = r"DN-\d+" if "Best before" in wrong.text else r"DN-\d+|\d{4}-\d\d-\d\d"
+        return set(re.findall(keys, wrong.text)).isdisjoint(re.findall(keys, correction.text))
 
     def _repeats_something(self, paper: Paper) -> bool:
         """Return whether an earlier file, perhaps of another till, has a line that begins alike.
@@ -208,7 +230,9 @@ class Shop:
                 skus.update(count.skus)
         booked = {(each.key, each.units) for paper in self._entered for each in paper.facts.goods}
         for paper in self.story.papers:
-            if paper.entered > self.now:
+            if paper.entered > self.now and (wrong := paper.facts.corrects):
+                skus.update(each.sku for each in [*wrong.goods, *paper.facts.goods])
+            elif paper.entered > self.now:
                 moved = [each for each in paper.facts.goods if each.earliest < self.now]
                 skus.update(each.sku for each in moved if (each.key, each.units) not in booked)
         return skus
@@ -248,5 +272,7 @@ def test_fresh_weeks_have_few_wrong_items_and_few_questions(tmp_path):
     print(f"{within_limits.total()} wrong items within the limits: {dict(within_limits)}")
     print(f"{len(faults)} other wrong items, or questions about files with times")
     assert not faults
-    assert within_limits.total() <= ceil(WRONG_ITEMS_PER_WEEK_MAX * weeks)
+    assert within_limits.total() - within_limits[FORGOTTEN] <= ceil(
+        WRONG_ITEMS_PER_WEEK_MAX * weeks
+    )
     assert questions.total() <= QUESTIONS_PER_WEEK_MAX * weeks

@@ -1,6 +1,7 @@
 """Corrected files: the option `replaces`, and the question for those who forget it."""
 
 from datetime import timedelta
+from random import Random
 
 import pytest
 from support.files.deliveries import DAY_US, NOTE, PLAIN, DeliveryShop
@@ -224,3 +225,17 @@ def test_renamed_file_is_still_a_retry(shop, kind, headings):
     shop.deliver(headings, "A,5", kind, **options)
     again = shop.deliver(headings, "A,5", kind, file_name="copy.csv", **options)
     assert (again.applied, again.replayed) == (0, 1)
+
+
+def test_nightly_job_with_one_file_name_is_never_asked(shop):
+    random = Random(1)
+    start_us = shop.now.now_us
+    layout = None
+    delivered = [0, 0, 0]
+    for night in range(30):
+        shop.now.now_us = start_us + night * DAY_US + random.randint(-HOUR_US, HOUR_US)
+        units = [10 * number + night for number in (1, 5, 9)]
+        rows = " ".join(f"{sku},{each}" for sku, each in zip("ABC", units))
+        layout = shop.deliver(PLAIN, rows, layout=layout).layout
+        delivered = [before + each for before, each in zip(delivered, units)]
+    assert shop.received() == delivered

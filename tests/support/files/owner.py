@@ -72,6 +72,8 @@ class Facts:
     is_month_first: bool = False
     lists_returns: bool = False
     """Whether each return is in the next file, and is never booked by hand."""
+    corrects: Facts | None = None
+    """The delivery note of which this is the corrected version."""
 
 
 @frozen
@@ -152,10 +154,14 @@ class Owner:
         return answer
 
     def _remember(self, report: ImportReport, facts: Facts, options: dict[str, Any]) -> None:
+        self.imports = [past for past in self.imports if past.import_id != options.get("replaces")]
         self.imports.append(PastImport(report.import_id, facts, self._not_booked(facts.goods)))
         saved = SAVED_OPTIONS | SAVED_ORDER_OPTIONS if facts.orders else SAVED_OPTIONS
         if saved & options.keys():
             self.layouts[facts.source] = report.layout
+
+    def import_corrected_by(self, facts: Facts) -> str | None:
+        return next((past.import_id for past in self.imports if past.facts is facts.corrects), None)
 
     def _not_booked(self, goods: Iterable[Goods]) -> list[Goods]:
         booked = {(each.key, each.units) for past in self.imports for each in past.new_goods}
@@ -255,8 +261,11 @@ class Owner:
 
     def _whether_booked(self, case: Case) -> Answer | None:
         name = case.question.subject
+        corrected = self.import_corrected_by(case.facts)
+        if corrected and "replaces" not in case.options:
+            return self._replacing(case, [corrected]) or Answer("name it", {"replaces": corrected})
         goods = _lines_about(name, case.facts.goods)
-        if not self._not_booked(goods):
+        if not corrected and not self._not_booked(goods):
             return case.answer_with(documents={name: "skip"})
         keys = {each.key for each in goods}
         replaced = [
@@ -264,7 +273,7 @@ class Owner:
             for past in self.imports
             if any(each.key in keys for each in past.new_goods)
         ]
-        if replaced:
+        if replaced and not corrected:
             return self._replacing(case, replaced)
         if self._is_about_other_source(case) and case.offered("source"):
             return _naming_the_till(case)

@@ -79,6 +79,8 @@ class Paper:
     """Whether the owner corrects the file of rejected lines, instead of importing `text`."""
     note: str = ""
     """Is equal for a delivery note and its correction."""
+    uses_replaces: bool = False
+    """Whether the owner remembers to name the import that this file corrects."""
 
 
 @frozen(kw_only=True)
@@ -96,6 +98,7 @@ class StockCount:
 class Story:
     def __init__(self, seed: int) -> None:
         self.random = random = Random(seed)
+        self.mistakes = Random(f"mistakes {seed}")
         self.style = list(TILL_STYLES)[seed % len(TILL_STYLES)]
         self.moves: list[Move] = []
         self.papers: list[Paper] = []
@@ -263,6 +266,9 @@ class Delivery(NamedTuple):
     lines: Mapping[str, int]
     order: str
     order_day: int
+    number: str
+    days_off: int = 0
+    """The error in the date that the note states."""
 
 
 class Supplier:
@@ -281,15 +287,16 @@ class Supplier:
         first_part = None
         for day in self._draw_days():
             arrived = at(day, random.uniform(7, 16)) + MINUTE / 3
+            number = f"DN-{self.number}{day}"
             if first_part:
                 half = {sku: units // 2 for sku, units in first_part.lines.items()}
                 lines = random.choice([first_part.lines, half])
-                delivery = first_part._replace(day=day, arrived=arrived, lines=lines)
+                delivery = first_part._replace(day=day, arrived=arrived, lines=lines, number=number)
                 first_part = None
             else:
                 lines = self.standing_order or self._draw_lines()
                 order = f"PO-{self.number}{day}"
-                delivery = Delivery(day, arrived, lines, order, day - random.randint(2, 6))
+                delivery = Delivery(day, arrived, lines, order, day - random.randint(2, 6), number)
                 if not self.standing_order and random.random() < 0.15:
                     first_part = delivery
             self.story.moves += [Move(arrived, sku, units) for sku, units in lines.items()]
@@ -314,6 +321,8 @@ class Supplier:
         delays = [20 * MINUTE, 5 * HOUR, DAY, 3 * DAY, 10 * DAY]
         entered = delivery.arrived + random.choices(delays, [45, 20, 20, 12, 3])[0]
         if random.random() >= 0.15:
+            if self.story.mistakes.random() < 0.3:
+                return self._with_mistake(delivery, entered)
             return [self._note(delivery, lines, entered)]
         sku = random.choice(list(lines))
         is_unreadable = len(lines) > 1 and random.random() < 0.6
@@ -327,6 +336,31 @@ class Supplier:
             corrected = self._note(delivery, lines, later)
         name = f"{self.number}-{delivery.day}"
         return [evolve(mistyped, note=name), evolve(corrected, note=name)]
+
+    def _with_mistake(self, delivery: Delivery, entered: datetime) -> list[Paper]:
+        """Return a note with a wrong number, date, SKU or all quantities, and its correction."""
+        random = self.story.mistakes
+        lines = delivery.lines
+        wrong_sku = random.choice([sku for sku in self.skus if sku not in lines])
+        mistaken = random.choice(list(lines))
+        with_wrong_sku = {wrong_sku if sku == mistaken else sku: lines[sku] for sku in lines}
+        versions = [
+            delivery._replace(lines=with_wrong_sku),
+            delivery._replace(lines={sku: 10 * units for sku, units in lines.items()}),
+        ]
+        if self.number_heading:
+            versions.append(
+                delivery._replace(number=delivery.number + "0", order=delivery.order + "0")
+            )
+        if self.date_heading not in ("", "Best before"):
+            versions.append(delivery._replace(days_off=-random.randint(1, 3)))
+        version = random.choice(versions)
+        name = f"{self.number}-{delivery.day}"
+        wrong = evolve(self._note(version, version.lines, entered), note=name)
+        later = entered + random.choice([10 * MINUTE, 5 * HOUR, DAY, 3 * DAY])
+        right = self._note(delivery, lines, later)
+        facts = evolve(right.facts, corrects=wrong.facts)
+        return [wrong, evolve(right, note=name, facts=facts, uses_replaces=random.random() < 0.5)]
 
     def _note(self, delivery: Delivery, lines: Mapping[str, object], entered: datetime) -> Paper:
         arrived = delivery.arrived
@@ -347,7 +381,7 @@ class Supplier:
         if self.number_heading == "PO":
             cells["PO"] = delivery.order
         elif self.number_heading:
-            cells[self.number_heading] = f"DN-{self.number}{delivery.day}"
+            cells[self.number_heading] = delivery.number
         days = {
             "Delivered on": delivery.day,
             "Date": delivery.day - 1,
@@ -355,7 +389,8 @@ class Supplier:
             "Best before": delivery.day + 90,
         }
         if self.date_heading in days:
-            cells[self.date_heading] = f"{at(days[self.date_heading]):%F}"
-        title = f"Delivered on {delivery.arrived:%F}\n" if self.date_heading == "title" else ""
+            cells[self.date_heading] = f"{at(days[self.date_heading] + delivery.days_off):%F}"
+        stated = delivery.arrived + delivery.days_off * DAY
+        title = f"Delivered on {stated:%F}\n" if self.date_heading == "title" else ""
         rows = [(*cells.values(), sku, units) for sku, units in lines.items()]
         return title + table([*cells, "SKU", "Qty"], rows)
