@@ -21,7 +21,7 @@ from distinv.testing.reference.reversals import book_reversal
 from distinv.testing.reference.rows import Row
 from distinv.testing.reference.state import Effects, State
 
-_NO_SALE_REASONS = ("damaged", "expired", "shrinkage", "own use", "transfer")
+_NO_SALE_REASONS = ("damaged", "expired", "shrinkage", "own use", "transfer", "returned")
 
 
 def draw_shipments(draw: Draw) -> list[Operation]:
@@ -66,6 +66,10 @@ def take_back(
         raise Rejection("rejected")
     elif not (wanted := left):
         raise Rejection("quantity_exceeded", shortages=[])
+    if location is not None and state.about["reason"].lower() == "correction":
+        if {shipped_from for _, shipped_from in wanted} != {location}:
+            raise Rejection("rejected")
+        location = None
     state.about["kind"] = "reverse"
     state.about["reference"] = state.about["reference"] or order
     for seq, units in parcels.items():

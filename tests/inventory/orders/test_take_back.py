@@ -124,8 +124,8 @@ def test_exchange_returns_only_what_it_shipped(shop: CheckedStore) -> None:
     assert stock(shop) == {("A", "main"): 10, ("B", "main"): 5}
 
 
-@pytest.mark.parametrize("reason", ["damaged", "Own Use", "transfer"])
-def test_write_off_is_no_shipment(shop: CheckedStore, reason: str) -> None:
+@pytest.mark.parametrize("reason", ["damaged", "Own Use", "transfer", "returned"])
+def test_goods_that_left_for_no_customer_are_no_shipment(shop: CheckedStore, reason: str) -> None:
     shop.ship({"A": 2}, reference="1001", reason=reason)
     with pytest.raises(NotFound, match="no shipment with the reference '1001'"):
         shop.take_back("1001")
@@ -142,6 +142,22 @@ def test_only_a_correction_moves_no_goods(shop: CheckedStore, reason: str, units
     shop.set_on_hand("A", 8, force=True)
     shop.take_back("1001", reason=reason)
     assert shop.available("A") == units
+
+
+def test_correction_that_names_its_location_moves_no_goods(shop: CheckedStore) -> None:
+    """A credential for some locations has to name one."""
+    shop.ship({"A": 2}, reference="1001")
+    shop.set_on_hand("A", 8, force=True)
+    shop.take_back("1001", location="main", reason="Correction")
+    assert shop.available("A") == 8
+
+
+@pytest.mark.usefixtures("parcels")
+def test_correction_cannot_put_goods_at_another_location(shop: CheckedStore) -> None:
+    with pytest.raises(Rejected, match="'A' was shipped from 'back'"):
+        shop.take_back("1001", location="main", reason="correction")
+    shop.take_back("1001", [Line("A", 3, "main")], location="main", reason="correction")
+    assert taken(shop, "1001") == 3
 
 
 @pytest.mark.usefixtures("parcels")
