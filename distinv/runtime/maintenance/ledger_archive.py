@@ -47,7 +47,7 @@ from distinv.inventory.database.contents import (
 )
 from distinv.inventory.database.file import sync_directory, sync_file
 from distinv.inventory.database.file_checksum import verify_checksum
-from distinv.inventory.database.schema import open_private
+from distinv.inventory.database.schema import checked_version, open_private
 from distinv.inventory.ledger.ledger import ledger_page
 from distinv.inventory.ledger.ledger_blocks import LedgerReader
 from distinv.inventory.ledger.ledger_facts import LedgerFacts
@@ -249,6 +249,7 @@ def read_ledger(path: Path, limit: int, **filters: Any) -> Page[LedgerEntry]:
     """
 
     def read(database: Database) -> Page[LedgerEntry]:
+        checked_version(database, str(path))  # A later release's file has a valid checksum too.
         state = read_state(database)
         tables = Tables(database, LIMITS, state)
         # An archive is a complete copy of the store, but shows only the history before its mark.

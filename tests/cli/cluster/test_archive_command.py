@@ -1,5 +1,7 @@
 """`distinv archive` and `distinv ledger --file`."""
 
+import sqlite3
+from contextlib import closing
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -10,7 +12,9 @@ from support.cli.command_line import CommandLine
 
 from distinv import InventoryStore, WatchCompacted
 from distinv.cli.options import CLUSTER_VARIABLE
+from distinv.inventory.database.file_checksum import write_checksum
 from distinv.testing.processes import ServerProcesses
+from distinv.wire.versions import SCHEMA_VERSION
 
 
 @pytest.mark.slow
@@ -34,6 +38,21 @@ def test_local_store_is_archived_and_both_files_can_be_read(
     assert "PO-1" in distinv("ledger", "--file", old, "--sku", "MUG").out
     ran = distinv("ledger", "--file", store, "--json")
     assert (ran.json["ledger"], "up to seq 2 have been archived" in ran.err) == ([], True)
+
+
+def test_ledger_refuses_an_intact_file_of_a_later_release(
+    distinv: CommandLine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.delenv(CLUSTER_VARIABLE, raising=False)
+    path = tmp_path / "later.backup"
+    with InventoryStore(path) as store:
+        store.put_item("MUG")
+    with closing(sqlite3.connect(path)) as database:
+        database.execute(f"PRAGMA user_version = {SCHEMA_VERSION + 1}")
+    write_checksum(path)
+    ran = distinv("ledger", "--file", str(path))
+    assert ran.status == 2
+    assert "was written by a later release" in ran.err
 
 
 @pytest.mark.anyio
