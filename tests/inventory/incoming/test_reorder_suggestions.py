@@ -92,3 +92,13 @@ def test_discontinued_item_is_not_suggested_because_it_cannot_be_ordered(shop):
     shop.set_reorder_point("MUG", 25)
     shop.put_item("MUG", discontinued=True)
     assert (reorder(shop).projected, reorder(shop).suggested) == (20, 0)
+
+
+def test_discontinued_items_are_found_throughout_a_long_page(shop):
+    skus = [f"SKU-{number:03}" for number in range(150)]
+    discontinued = skus[::7]
+    shop.execute([calls.put_item(sku, discontinued=sku in discontinued) for sku in skus])
+    shop.execute([calls.set_reorder_point(sku, 5) for sku in skus])
+    rows = shop.list_reorders("SKU", limit=len(skus)).items
+    assert [row.sku for row in rows] == skus
+    assert [row.sku for row in rows if not row.suggested] == discontinued
