@@ -58,3 +58,10 @@ def test_reversal_needs_the_location_of_the_original_command(shop):
     loss = shop.close_incoming("truck", goods="lost").seq
     for seq, location in (dispatch, "main"), (arrival, "berlin"), (loss, "hamburg"):
         assert_needs(shop, calls.reverse(seq), "count", {location})
+
+
+def test_denial_of_a_mistyped_reference_names_the_reference_as_a_cause(shop):
+    send_truck(shop)
+    command = decode_command_untrusted(calls.receive(ONE, against="trukc").encode())
+    claims = make_claims("clerk", "receive", locations=["hamburg"])
+    assert "reference that does not exist" in shop.machine.check_command_access(command, claims)
