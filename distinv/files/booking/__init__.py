@@ -50,8 +50,8 @@ The code uses these words:
 - A *run* is one application of an import, including any *reruns* that resumed it. To *use up* a
   key is to send a command that changes nothing under it, so that a rerun skips that batch.
 - A *mark* is the part of a note that the importer writes. Anyone can type such a note, so the key
-  decides who the *sender* of a command was. A *lookalike* is another program's command whose key
-  happens to resemble a batch's.
+  decides who the *sender* of a command was. A key such as "march:2" is no proof either, so a batch
+  needs the mark too, unless its id is a generated one.
 - In an undo, a *movement* is a command to reverse (`CommandToUndo`). What it is *owed* is the
   change that would complete its reversal: -50 mugs for batch 2 after step 3.
 - A *reset* is a later count or `set_on_hand` that has replaced a level's quantity, so that the undo

@@ -10,7 +10,7 @@ from support.files.order_imports import PLAIN, STATUS, OrderImportStore, counts
 from support.files.reports import report_of
 from support.overwrites import send_overwrite
 
-from distinv import ImportReport, calls
+from distinv import ImportReport, InvalidRequest, NotFound, calls
 from distinv.files.booking.history.marks import DocumentMark, ImportMark, read_mark
 from distinv.files.booking.orders.ledger import order_key
 
@@ -224,12 +224,39 @@ def test_undo_of_orders_keeps_earlier_receipts_that_are_numbered_from_1(
     assert shop.sold() == [0, -2, 0]
 
 
-def test_undo_takes_a_batch_that_overtakes_the_parts_of_a_split_one(shop: OrderImportStore) -> None:
-    no_op = [calls.adjust({"A": units}, reason="split", note="import shop") for units in (1, -1)]
-    shop.execute(no_op, idempotency_key="shop:1")
-    send_overwrite(shop, "B", 7, note="top shelf", idempotency_key="shop:2")
-    shop.undo_import("shop")
+def receive_as_release_1_1(shop: OrderImportStore, import_id: str, first_note: str) -> int:
+    """Book two batches, and return the seq of the second, whose row has its own note."""
+    shop.receive({"A": 1}, note=first_note, idempotency_key=f"{import_id}:1")
+    return shop.receive({"B": 1}, note="by van", idempotency_key=f"{import_id}:2").seq
+
+
+@pytest.mark.parametrize("import_id", ["5d41402abc4b2a76", "5d41402abc4b2a76~2"])
+def test_undo_takes_unmarked_batches_of_a_generated_id(
+    shop: OrderImportStore, import_id: str
+) -> None:
+    receive_as_release_1_1(shop, import_id, "pallet")
+    assert shop.undo_import(import_id).notes == ()
     assert shop.sold() == [0, 0, 0]
+
+
+def test_undo_names_and_leaves_an_unmarked_batch_of_a_chosen_id(shop: OrderImportStore) -> None:
+    unmarked = receive_as_release_1_1(shop, "shop", "import shop")
+    (note,) = shop.undo_import("shop").notes
+    assert f"not undone (seq {unmarked})" in note
+    assert shop.sold() == [0, -1, 0]
+
+
+def test_undo_names_the_batches_of_a_chosen_id_if_none_is_marked(shop: OrderImportStore) -> None:
+    last = receive_as_release_1_1(shop, "shop", "pallet")
+    with pytest.raises(NotFound, match=rf"not undone \(seq {last - 1}, {last}\)"):
+        shop.undo_import("shop")
+
+
+def test_import_with_an_unmarked_batch_is_not_replaced(shop: OrderImportStore) -> None:
+    unmarked = receive_as_release_1_1(shop, "shop", "import shop")
+    with pytest.raises(InvalidRequest, match=f"cannot be replaced.*seq {unmarked}"):
+        load(shop, "receive", "sku,quantity", "A,1", "B,2", replaces="shop")
+    assert shop.sold() == [-1, -1, 0]
 
 
 @pytest.mark.parametrize("text", ["", "gift wrap", "a (document key=1) b"])

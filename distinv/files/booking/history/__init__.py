@@ -4,6 +4,6 @@
 their rows, and `backorders` the orders that still wait. `import_history` reconstructs one import,
 and `reimport` finds what an undo has left of it.
 
-On a first reading, skip `lookalikes` and `senders` (who sent a command), and `moved_stock` (stock
-from another inventory).
+On a first reading, skip `senders` (who sent a command), `rebookings` (rows that a later count has
+included) and `moved_stock` (stock from another inventory).
 """

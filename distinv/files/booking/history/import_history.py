@@ -33,12 +33,10 @@ from distinv.files.booking.history.import_run import (
     Reset,
     Run,
 )
-from distinv.files.booking.history.lookalikes import BatchOutline, Origin, origin_of
 from distinv.files.booking.history.marks import (
     COUNTED_SINCE,
     CREATED,
     ORDER_KEY,
-    SPLIT,
     BatchId,
     batch_of,
     catalog_step_of,
@@ -71,6 +69,8 @@ class ImportHistory:
         self.run = Run()
         """The latest run. An id can be applied again once its keys have expired."""
         self.earlier_runs = 0
+        self.unmarked_seqs: list[int] = []
+        """Commands with a key like a batch's, which any program may have sent; see `is_proven`."""
         self.items: dict[str, ItemRow] = {}
         """The catalog, as far as the history shows it."""
         self.points: dict[str, int] = {}
@@ -116,10 +116,10 @@ class ImportHistory:
         self._time_us = command.time_us
         batch = batch_of(command)
         if batch and batch.import_id == self.import_id:
-            origin = self._guess_origin(batch, command)
-            self._record_guess(origin, command.seq)
-            is_foreign = origin == "other" or self._is_foreign_sale(batch, command)
-            if is_foreign or self._only_quotes_id(command):
+            if not batch.is_proven:
+                self.unmarked_seqs.append(command.seq)
+                batch = None
+            elif self._only_quotes_id(command):
                 batch = None
         # A batch up to `_after` stays booked, so it is read like any other program's command.
         if batch is not None and batch.import_id == self.import_id and command.seq > self._after:
@@ -143,73 +143,6 @@ class ImportHistory:
             if effect.changes_shortfall:
                 levels = [(line.sku, line.location) for line in effect.lines]
                 movement.changed_shortfalls.update(levels)
-
-    def _is_foreign_sale(self, batch: BatchId, command: PastCommand) -> bool:
-        """Return whether another program sent a sale with a key that resembles a batch's."""
-        # A till may send a sale with the key `shop:1041` while an import has the id `shop`. An
-        # import never mixes such sales with other movements, so the sale is foreign if the run has
-        # moved stock in another way, unless a note names the import.
-        if batch.is_marked or not _is_numbered_sale(batch, command):
-            return False
-        return self.run.stock_moved_by == "other_batches"
-
-    def _guess_origin(self, batch: BatchId, command: PastCommand) -> Origin | None:
-        """Judge who sent a command with a key such as `ID:7`, by the run's last batch.
-
-        Return None if that comparison is unnecessary or impossible.
-        """
-        run = self.run
-        # A note that names the import is better evidence, and sales are left to `_is_foreign_sale`.
-        if batch.is_marked or _is_numbered_sale(batch, command):
-            return None
-        # A number that the run already has, such as a second `shop:7`, begins another run.
-        if run.last_batch is None or batch.number in run.batches:
-            return None
-        outline = self._outline_of(batch, command)
-        if outline is None:  # A no-op or a part of a split batch cannot be compared.
-            return None
-        origin = origin_of(outline, run.last_batch)
-        # A command that does not fit the last batch is foreign, unless its number is 1. That one
-        # may be the first batch of a second file with the same id.
-        if origin == "other" and outline.number == 1:
-            return "unsure"
-        return origin
-
-    def _record_guess(self, origin: Origin | None, seq: int) -> None:
-        """Keep the seq of a command for the report of the undo, because a guess can be wrong."""
-        if origin == "other":
-            self.run.foreign_seqs.append(seq)
-        elif origin == "unsure":  # The command still counts as a batch.
-            self.run.doubtful_seqs.append(seq)
-
-    def _outline_of(self, batch: BatchId, command: PastCommand) -> BatchOutline | None:
-        """Outline a command for comparison, or return None if it would mislead.
-
-        A no-op or a part of a split batch does not resemble the other batches, and a batch without
-        a key has no number.
-        """
-        if not command.key or batch.number.endswith(("a", "b")):
-            return None
-        first, *further = command.operations
-        # These two tests find the no-ops of `mark_split` and `_use_up_key`. The latter saves a
-        # single item without changing it.
-        if batch.is_marked and first.about.reason == SPLIT:
-            return None
-        if first.item and not further and is_same(first.item, self.items.get(first.item.sku)):
-            return None
-        return BatchOutline.of(batch, command)
-
-    def _drop_earlier_lookalikes(self, first_batch: BatchOutline) -> None:
-        """Forget the commands with similar keys that another program sent before the import."""
-        earlier = self.run.unproven
-        # The run starts afresh only if none of these commands fits the import's first batch.
-        if earlier and all(origin_of(command, first_batch) == "other" for command in earlier):
-            self._begin_run()
-            self.run.foreign_seqs = [command.seq for command in earlier]
-        else:  # Batch 1 may have been overtaken during an outage.
-            for command in earlier:
-                if origin_of(command, first_batch) != "import":
-                    self.run.doubtful_seqs.append(command.seq)
 
     def _only_quotes_id(self, command: PastCommand) -> bool:
         """Return whether a command without a key has the import's note, but is not its batch.
@@ -301,21 +234,7 @@ class ImportHistory:
         if self._begins_another_run(batch, command):
             self._begin_run()
             self.earlier_runs += 1
-        outline = self._outline_of(batch, command)
-        # An import begins with batch 0 or 1. Commands such as `shop:7` that came before it, and
-        # whose notes did not name the import, may therefore be another program's.
-        if outline and outline.number <= 1 and not self.run.has_keys:
-            self._drop_earlier_lookalikes(outline)
-        self._drop_foreign_sales(batch, command)
         self._update_run(batch, command)
-        run = self.run
-        # Later commands are judged by this batch only if the run is known to be an import.
-        if run.is_certain:
-            run.last_batch = outline
-        # No note has named the import yet, so a later first batch may show that this command is
-        # foreign. Numbered sales are left to `_drop_foreign_sales`.
-        if outline and not run.has_keys and not _is_numbered_sale(batch, command):
-            run.unproven.append(outline)
         self._add_changes(command)
 
     def _begin_run(self) -> None:
@@ -332,9 +251,6 @@ class ImportHistory:
         run.actor = command.actor
         if command.key.startswith(ORDER_KEY) or _is_numbered_sale(batch, command):
             run.has_orders = True
-        # Other programs use keys such as `order:1234` too, but an import counts from the start.
-        if batch.is_marked or self._after or batch.number in ("0", "1"):
-            run.is_certain = True
         # An import without keys uses one only for a batch in which no note names the import.
         if command.key and batch.is_marked:
             run.has_keys = True
@@ -392,21 +308,6 @@ class ImportHistory:
             return min(effect.about.occurred, self._time_us)
         return self._time_us
 
-    def _drop_foreign_sales(self, batch: BatchId, command: PastCommand) -> None:
-        """Forget a run of unmarked, numbered sales once the real import moves stock.
-
-        A till may use keys such as `shop:1041`, and undoing the import `shop` must not reverse its
-        sales.
-        """
-        if not any(effect.lines for effect in command.effects):
-            return
-        is_numbered_sale = _is_numbered_sale(batch, command)
-        had_numbered_sales = self.run.stock_moved_by == "numbered_sales"
-        # Sales whose notes name the import (`has_keys`) are its own, and are kept.
-        if had_numbered_sales and not self.run.has_keys and not is_numbered_sale:
-            self._begin_run()
-        self.run.stock_moved_by = "numbered_sales" if is_numbered_sale else "other_batches"
-
     def _begins_another_run(self, batch: BatchId, command: PastCommand) -> bool:
         """Return whether the id was applied again, because the keys of its run had expired.
 
@@ -419,7 +320,7 @@ class ImportHistory:
         if batch.number and batch.number in self.run.batches:
             return True
         # A new run would have begun with its first batch, so this one was resumed.
-        if batch.is_marked and batch.number not in ("", "0", "1"):
+        if batch.number not in ("", "0", "1"):
             return False
         return command.time_us - self.run.time_us >= KEYS_KEPT_LEAST_US
 
@@ -606,10 +507,7 @@ def _update_done(movement: CommandToUndo, reversal: PastEffect) -> None:
 
 
 def _is_numbered_sale(batch: BatchId, command: PastCommand) -> bool:
-    """Return whether a command is a sale with a key such as `shop:1041`.
-
-    Other programs send these. So did imports before release 0.3, but never beside other movements.
-    """
+    """Return whether a batch is a sale, which only imports before release 0.3 have numbered."""
     return bool(batch.number) and any(effect.kind == Kind.SHIP for effect in command.effects)
 
 

@@ -5,13 +5,12 @@
 
 from collections import Counter
 from collections.abc import Iterable, Iterator
-from typing import Literal, NamedTuple
+from typing import NamedTuple
 
 from attrs import Factory, define
 
 from distinv._util.messages import Message
 from distinv.files.booking.history.backorder_history import BackorderChanges
-from distinv.files.booking.history.lookalikes import BatchOutline
 from distinv.inventory.protocol.level_key import LevelKey
 from distinv.inventory.protocol.outcomes import CountLineRow, ItemRow
 
@@ -136,18 +135,6 @@ class Run:
         """Name of the client that sent the last batch."""
         self.has_keys = False
         """Whether the import is known to give each of its commands a key."""
-        self.stock_moved_by: Literal["nothing", "numbered_sales", "other_batches"] = "nothing"
-        """How the run has last moved stock. A numbered sale has a key such as `shop:1041`."""
-        self.is_certain = False
-        """Whether this is an import, and not just commands with similar keys."""
-        self.last_batch: BatchOutline | None = None
-        """The batch with which the next command is compared if only its key names the import."""
-        self.unproven: list[BatchOutline] = []
-        """The commands that were taken for batches before any note named the import."""
-        self.foreign_seqs: list[int] = []
-        """Commands that have a key like a batch's, but were judged not to be the import's."""
-        self.doubtful_seqs: list[int] = []
-        """Commands that count as batches, although another program may have sent them."""
         self.stocktake: int | None = None
         """The stocktake in which the import recorded counts."""
         self.movements: dict[int, CommandToUndo] = {}

@@ -52,6 +52,7 @@ NAMED = "named_by_import"
 _UNDO_KEY = "undo-import/"
 _BATCH_KEY = re.compile(r"(?P<import_id>.+):(?P<number>[0-9]+[ab]*)", re.DOTALL)
 _RANDOM_ID = re.compile(r"[0-9a-f]{16}")
+_UNCHOSEN_ID = re.compile(r"[0-9a-f]{16}(~[0-9]+)?")
 _NOTE = re.compile(r"(?:(?P<text>.*); )?import (?P<import_id>.{1,128})", re.DOTALL)
 _GENERATED_ID = re.compile(r"(?:^|; )import [0-9a-f]{16}\Z")
 _DOCUMENT = re.compile(
@@ -310,7 +311,12 @@ class BatchId(NamedTuple):
     number: str
     """The batch's part of its key, or "" if its key has no number."""
     is_marked: bool
-    """Whether a note names the import. Rows can replace that note with their own."""
+    """Whether a note names the import. Up to release 2.0, the rows' own notes could replace it."""
+
+    @property
+    def is_proven(self) -> bool:
+        """Whether an import has sent the command. A till may use keys such as `shop:1041` too."""
+        return self.is_marked or _UNCHOSEN_ID.fullmatch(self.import_id) is not None
 
 
 def import_undone_by(command: PastCommand) -> str:

@@ -113,13 +113,14 @@ def _check_undoable(history: ImportHistory) -> None:
 
     Either undo would change nothing, and the user must not take that for a success.
     """
-    # Commands whose keys merely resemble an import's, such as `order:17`, must not be undone.
-    if not history.run.is_certain:
+    if not history.run.batches:
         text = Message(
             "the history has no import with the id {import_id!r}; it may have changed nothing, or "
             "have been archived",
             import_id=history.import_id,
         )
+        if history.unmarked_seqs:
+            text = Message("{problem}; {detail}", problem=text, detail=unmarked_note(history))
         if recent := ", ".join(history.recent_ids):
             text = Message("{problem}. The latest imports are: {ids}", problem=text, ids=recent)
         raise NotFound(text)
@@ -138,6 +139,15 @@ def _check_undoable(history: ImportHistory) -> None:
             number=history.run.stocktake,
         )
         raise InvalidRequest(text)
+
+
+def unmarked_note(history: ImportHistory) -> Message:
+    """Name the commands that an import of an earlier release may have sent, or another program."""
+    return Message(
+        "commands with keys like the import's, but without its mark, are not undone (seq {seqs}); "
+        "reverse those that belong to it",
+        seqs=_listed(history.unmarked_seqs),
+    )
 
 
 class Undo:
@@ -175,7 +185,8 @@ class Undo:
             self._notes.append(note)
         if run.is_undone:
             self._notes.append(Message("this import was undone before, entirely or in part"))
-        self._note_lookalikes()
+        if self._history.unmarked_seqs:
+            self._notes.append(unmarked_note(self._history))
         if run.has_goods:
             await self._undo_movements()
         else:
@@ -191,23 +202,6 @@ class Undo:
         changes.subtract(taken_back_before)
         deleted = self._history.created.deleted.keys() - deleted_before
         return await self._report(changes, run.reverted - reverted_before, deleted)
-
-    def _note_lookalikes(self) -> None:
-        """Name the commands whose sender had to be guessed, so that a person can check them."""
-        run = self._history.run
-        if run.foreign_seqs:
-            note = Message(
-                "commands whose keys only resemble the import's are not undone (seq {seqs})",
-                seqs=_listed(run.foreign_seqs),
-            )
-            self._notes.append(note)
-        if run.doubtful_seqs:
-            note = Message(
-                "some commands count as part of the import only because of their keys; check that "
-                "no other program sent them (seq {seqs})",
-                seqs=_listed(run.doubtful_seqs),
-            )
-            self._notes.append(note)
 
     async def _undo_movements(self) -> None:
         """Reverse the changes of stock. Mark the import as undone even if none can be reversed."""
