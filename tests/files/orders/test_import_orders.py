@@ -195,10 +195,11 @@ def test_cancellation_takes_back_only_its_part_of_a_shared_command(shop: OrderIm
 
 @pytest.mark.slow
 def test_order_that_an_earlier_release_sold_twice_is_replayed(shop: OrderImportStore) -> None:
-    for import_id in "xy":
+    generated_ids = "a" * 16, "b" * 16
+    for import_id in generated_ids:
         shop.ship({"A": 2}, reference="1", note="gift", idempotency_key=f"{import_id}:1")
     assert counts(shop.load(PLAIN, "1,A,2")) == (0, 1, 0)
-    for import_id in "xy":
+    for import_id in generated_ids:
         shop.undo_import(import_id)
     assert (counts(shop.load(PLAIN, "1,A,2")), shop.sold()) == ((1, 0, 0), [2, 0, 0])
 

@@ -1,7 +1,8 @@
 """Ask "Did the count include these goods?" if a new count lies inside the span of a booked row.
 
 Such a row was booked at the end of its span, so the servers would add it to the count. If it moved
-before the count, two adjustments that cancel out carry its units to the other side.
+before the count, two adjustments that cancel out carry its units to the other side. An undo must
+cancel them; see `history.rebookings`.
 """
 
 from collections import Counter, defaultdict
@@ -18,19 +19,17 @@ from distinv.api.history.counts import latest_counts
 from distinv.api.history.latest import entries_at, latest_entries
 from distinv.files.booking.counts.moved import RECOUNTED_SKUS_SHOWN, listed
 from distinv.files.booking.history.booked_rows import BookedRow, rows_in
+from distinv.files.booking.history.rebookings import Rebooking, reference_of, span_name
 from distinv.files.booking.report.reporting import can_report
 from distinv.files.questions import answer, asking
 from distinv.files.reading.rows.import_rows import ImportRow, key_of
 from distinv.files.reading.rows.spans import BELIEVED_US, PARTLY, answered_span, written_answer
 from distinv.files.reading.rows.table import Table
-from distinv.inventory.protocol.commands import Adjust, LineRow, Metadata
 from distinv.inventory.protocol.level_key import LevelKey
 from distinv.model import LedgerEntry, Question
 
 COUNT_INCLUDED = "count_included"
 """The kind of the question."""
-_REFERENCE = "moved-before-count:"
-"""The start of the adjustments' reference. The name of the booked span follows."""
 _FEW_LEVELS = 20
 
 
@@ -76,9 +75,10 @@ class BookedSpans:
             since_us = row.mark.document.since_us
             if since_us is None or not row.units:
                 continue
-            name = f"{row.mark.import_id}@{since_us}"
+            name = span_name(row.mark)
             time_us = counted_us[row.level]
-            if (_REFERENCE + name, *row.level) in rebooked or not since_us < time_us < row.moved_us:
+            is_rebooked = (reference_of(name), *row.level) in rebooked
+            if is_rebooked or not since_us < time_us < row.moved_us:
                 continue
             answered = answered_span(self._table.dates.spans.answers.get(name, PARTLY))
             if answered.end_us < time_us:
@@ -125,21 +125,12 @@ class BookedSpans:
         for (name, level, moved_us), units in self._included.items():
             if not units:
                 continue
-            sku, location = level
             before_us = min(self._counted_us[level] - 1, backend.clock_us() - BELIEVED_US)
-            changes = [(units, before_us), (-units, moved_us)]
-            operations = []
-            for change, time_us in sorted(changes, reverse=True):  # The increase needs no stock.
-                about = Metadata("correction", _REFERENCE + name, occurred=time_us)
-                operations.append(Adjust((LineRow(sku, change),), location, about))
+            rebooking = Rebooking(reference_of(name), level, before_us, moved_us)
+            operations = rebooking.adjustments(units)
             key = "rebook/" + sha256(repr((name, level)).encode()).hexdigest()[:32]
             call = calls.together(all_happened(operations, can_report(backend)), key)
             await backend.send(call, None)
-
-
-def is_rebooking(entry: LedgerEntry) -> bool:
-    """Return whether an adjustment only carries booked units to the other side of a count."""
-    return (entry.reference or "").startswith(_REFERENCE)
 
 
 def _count_times(rows: Iterable[ImportRow]) -> dict[LevelKey, int]:

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from distinv._util.messages import Message
 from distinv._util.progress import report
+from distinv.api import query_builders
 from distinv.api.backend import Backend
 from distinv.api.history.commands import PastCommand, PastEffect
 from distinv.api.history.mentions import Subject
@@ -20,6 +21,7 @@ from distinv.api.history.reading import (
     archived_to,
     command_pages,
     latest_seq,
+    read_command,
 )
 from distinv.config import KEYS_KEPT_LEAST_US
 from distinv.files.booking.history.backorder_history import BackorderHistory, is_conversion
@@ -46,7 +48,7 @@ from distinv.files.booking.history.marks import (
     undone_key,
 )
 from distinv.inventory.protocol.causes import cause_of
-from distinv.inventory.protocol.outcomes import CountRow, CountState, ItemRow
+from distinv.inventory.protocol.outcomes import Accepted, CountRow, CountState, ItemRow
 from distinv.inventory.protocol.rules import GRACE_US, LIMITS
 
 _RECENT_IDS = 5
@@ -91,14 +93,27 @@ class ImportHistory:
         """
         return f"{undone_key(self.import_id)}/{self.last_undo}"
 
-    async def catch_up(self, backend: Backend) -> None:
-        """Read the history up to its current end."""
+    @classmethod
+    async def read(cls, backend: Backend, import_id: str, after: int = 0) -> ImportHistory:
+        """Read what an undo needs. A small delivery or adjustment needs no earlier command."""
+        if start := await _seq_of_only_batch(backend, import_id):
+            history = cls(import_id, after)
+            await history.catch_up(backend, start)
+            # If an item has been edited since, only the earlier history has its former unit.
+            if not history.run.other_units:
+                return history
+        history = cls(import_id, after)
+        await history.catch_up(backend)
+        return history
+
+    async def catch_up(self, backend: Backend, start: int = 1) -> None:
+        """Read the history up to its current end. The first call begins at the seq `start`."""
         last_seq = await latest_seq(backend)
         is_first = not self._read_to
         # The archived commands cannot be read, so the first search begins after them.
         if is_first and last_seq:
             self.archived_to = await archived_to(backend)
-            self._read_to = self.archived_to
+            self._read_to = max(self.archived_to, start - 1)
         async for page in command_pages(backend, self._read_to, last_seq):
             if is_first:
                 report(Message("searching the history"), self._read_to, last_seq)
@@ -182,6 +197,7 @@ class ImportHistory:
         if undone_import and undone_import != self.import_id:
             run.undone_imports.add(undone_import)
         if run.movements:
+            run.rebookings.read(command)
             for effect, restores in command.effects_with_restoring():
                 self._read_later(seq, batch, effect, restores)
             self._read_late_changes(command)
@@ -259,6 +275,7 @@ class ImportHistory:
         """Remember the stock, items and stocktake that a batch changed, for an undo to restore."""
         run = self.run
         self.backorders.read_own(command, run.backorders)
+        run.rebookings.watch(command)
         stays = is_conversion(command)
         for effect in command.effects:
             if effect.reverses in run.movements:
@@ -496,6 +513,32 @@ class ImportHistory:
         """Return an item's unit and scale at this point of the history, if they are known."""
         item = self.items.get(sku)
         return None if item is None else (item.unit, item.scale)
+
+
+async def _seq_of_only_batch(backend: Backend, import_id: str) -> int:
+    """Return the seq of an import that is a single batch of deliveries or adjustments, or 0.
+
+    Several batches can have been booked in any order, and the undo of another kind needs the
+    earlier items or backorders.
+    """
+    start, first, second = await backend.run_each(_seq_of, [f"{import_id}:{n}" for n in (0, 1, 2)])
+    # An earlier run may have skipped the first batch, and booked rows that this one has skipped.
+    command = await read_command(backend, first) if first and not start and not second else None
+    if command is None or not command.operations:
+        return 0
+    mark = read_mark(command.operations[0].about.note)
+    document = mark.document
+    # Only deliveries and adjustments have a version. Up to release 2.0, no mark described the file.
+    is_only = document.file.documents is not None and not document.file.has_more
+    return first if mark.import_id == import_id and document.version and is_only else 0
+
+
+async def _seq_of(backend: Backend, key: str) -> int:
+    """Return the seq of the accepted command that has used a key, or 0."""
+    if len(key) > LIMITS.key_chars:  # The id of an import of orders may leave no room for a number.
+        return 0
+    outcome = (await backend.query(query_builders.resolve(key))).outcome
+    return outcome.seq if isinstance(outcome, Accepted) else 0
 
 
 def _update_done(movement: CommandToUndo, reversal: PastEffect) -> None:

@@ -11,6 +11,7 @@ from attrs import Factory, define
 
 from distinv._util.messages import Message
 from distinv.files.booking.history.backorder_history import BackorderChanges
+from distinv.files.booking.history.rebookings import Rebooked, Rebookings
 from distinv.inventory.protocol.level_key import LevelKey
 from distinv.inventory.protocol.outcomes import CountLineRow, ItemRow
 
@@ -57,6 +58,12 @@ class CommandToUndo:
             if left > 0:
                 changes[level] = -left if moved > 0 else left
         return changes
+
+    def units_of(self, level: LevelKey, change: int) -> int:
+        """Return the number of booked units that a reversal with this change of stock corrects."""
+        rest = abs(self.moved[level]) - self.done.get(level, 0)
+        # A complete reversal also covers the units that a count had absorbed.
+        return self.left(level) if abs(change) >= rest else abs(change)
 
     def add_done(self, level: LevelKey, units: int) -> None:
         """Count units as reversed, or with a negative number as reversible again."""
@@ -143,6 +150,7 @@ class Run:
         """Remaining adjustments that cancel out within a batch, by level and reference."""
         self.offsetting_postings: dict[LevelKey, Counter[Posting]] = {}
         """The units of those adjustments as the import booked them. An undo cannot change these."""
+        self.rebookings = Rebookings()
         self.has_orders = False
         self.backorders = BackorderChanges()
         self.absorbed: dict[int, Counter[LevelKey]] = {}
@@ -238,6 +246,18 @@ class Run:
         Taking such a movement off the stock would correct the mistake a second time.
         """
         return next(self._resets_after(movement, level), None)
+
+    def to_cancel(self, movement: CommandToUndo, level: LevelKey, change: int) -> Rebooked:
+        """Return the rebookings that end with a reversal that makes this change."""
+        return self.rebookings.to_cancel(movement.seq, level, movement.units_of(level, change))
+
+    def spared(self, movement: CommandToUndo, level: LevelKey, change: int) -> int:
+        """Return the part of a reversal's change that moves no stock, because it was rebooked."""
+        counts_us = [reset.time_us or 0 for reset in self.resets[level] if reset.is_count]
+        counted_us = max(counts_us, default=0)
+        rebooked = self.to_cancel(movement, level, change)
+        # The count may have been withdrawn since, or its stocktake may not have been applied.
+        return -sum(units for each, units in rebooked.items() if each.before_us < counted_us)
 
     def is_correctable(self, movement: CommandToUndo, level: LevelKey) -> bool:
         """Return whether counts have replaced a movement, and an undo can take it off the books."""

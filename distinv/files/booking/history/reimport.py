@@ -92,8 +92,7 @@ async def still_booked(
     corrections = []
     left: Counter[LevelKey] = Counter()
     for import_id in undone:
-        history = ImportHistory(import_id)
-        await history.catch_up(backend)
+        history = await ImportHistory.read(backend, import_id)
         left.subtract(history.run.owed())  # The undo owes the opposite of what is still booked.
         for seq, absorbed in history.run.absorbed.items():
             left.subtract(absorbed)

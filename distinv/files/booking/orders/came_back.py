@@ -17,10 +17,10 @@ from distinv._util.messages import Message
 from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
 from distinv.api.history.latest import BriefEntry, brief_entries_since, full_entries
-from distinv.files.booking.counts.back_dated import is_rebooking
 from distinv.files.booking.counts.moved import listed, span_of
 from distinv.files.booking.counts.overwrites import overwrite_times
 from distinv.files.booking.history.marks import looks_marked
+from distinv.files.booking.history.rebookings import is_rebooking
 from distinv.files.booking.orders.balance import OrderBalance
 from distinv.files.booking.orders.ledger import BookedOrders
 from distinv.files.booking.orders.order import PLANNED_SEQ, FileOrder, OrderPlan, TakeBack
@@ -106,7 +106,7 @@ class CameBack:
     def _is_added_by_hand(self, entry: LedgerEntry) -> bool:
         if entry.kind not in ("receive", "adjust"):
             return False
-        if looks_marked(entry.note or "") or is_rebooking(entry):
+        if looks_marked(entry.note or "") or is_rebooking(entry.reference):
             return False
         meaning = meaning_of(entry.reason)
         if entry.kind == "receive" and meaning == RETURNED:

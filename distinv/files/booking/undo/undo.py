@@ -102,8 +102,7 @@ async def undoable_history(backend: Backend, import_id: str, after: int = 0) -> 
         raise InvalidRequest(
             Message("import_id must be the id of an import, not {value!r:.60}", value=import_id)
         )
-    history = ImportHistory(import_id, after)
-    await history.catch_up(backend)
+    history = await ImportHistory.read(backend, import_id, after)
     _check_undoable(history)
     return history
 

@@ -18,6 +18,7 @@ from distinv.api.kits import read_kits
 from distinv.errors import InsufficientStock, Rejected
 from distinv.files.booking.history.import_run import CommandToUndo, Run
 from distinv.files.booking.history.marks import COUNTED_SINCE
+from distinv.files.booking.history.rebookings import Rebooked, with_cancellations
 from distinv.files.booking.jobs.batching import BATCH_ROWS
 from distinv.files.booking.report.reporting import new_shortfalls
 from distinv.files.booking.stock.figures import free_units, shortfall_growth
@@ -72,7 +73,8 @@ class LevelUndo:
                 # Only a complete reversal withdraws a count.
                 for key in [key for key in feasible if feasible[key] == changes[key]]:
                     await self._assume_withdrawn(movement, levels[key], feasible)
-                self.planned.update(feasible)
+                for key, change in feasible.items():
+                    self.planned[key] += change - self._run.spared(movement, key, change)
         return self._reversals(planned, self._about)
 
     async def _assume_withdrawn(
@@ -147,6 +149,8 @@ class LevelUndo:
         for movement, changes in planned:
             if self._dry_run:
                 self._assume(movement, changes)
+            elif self._to_cancel(movement, changes):
+                return self._rebooked_reversal(movement, changes, about)  # The rest can wait.
             elif changes and lines_left:
                 lines = tuple(islice(self._lines(movement, changes), lines_left))
                 operations.append(ReverseLines(movement.seq, lines, about=about))
@@ -154,12 +158,27 @@ class LevelUndo:
                 lines_left -= len(lines) or 1
         return all_happened(operations, self._happened)
 
+    def _rebooked_reversal(
+        self, movement: CommandToUndo, changes: Mapping[LevelKey, int], about: Metadata
+    ) -> Sequence[Operation]:
+        """Return a command that reverses some of the changes, and cancels their rebookings."""
+        changes = dict(islice(changes.items(), min(self._lines_max, _PAIRS_MAX)))
+        reversal = ReverseLines(movement.seq, tuple(self._lines(movement, changes)), about=about)
+        # A short level must get its shortfall back, after the first adjustment has paid it off.
+        return all_happened(with_cancellations(reversal, self._to_cancel(movement, changes)), True)
+
+    def _to_cancel(self, movement: CommandToUndo, changes: Mapping[LevelKey, int]) -> Rebooked:
+        """Return the rebookings that end with a reversal that makes these changes."""
+        rebooked: Rebooked = {}
+        for key, change in changes.items():
+            rebooked |= self._run.to_cancel(movement, key, change)
+        return rebooked
+
     def _assume(self, movement: CommandToUndo, changes: Mapping[LevelKey, int]) -> None:
         """Continue a dry run as if a reversal had booked these changes."""
-        owed = movement.owed()
+        self._run.rebookings.assume_cancelled(movement.seq, self._to_cancel(movement, changes))
         for key, change in changes.items():
-            is_complete = change == owed.get(key, 0)
-            units = max(abs(change), movement.left(key)) if is_complete else abs(change)
+            units = max(abs(change), movement.units_of(key, change))
             self._run.assume_reversed(movement, key, units)
 
     async def plan_offsetting(self, levels: Collection[LevelKey]) -> Sequence[Operation]:
@@ -224,6 +243,11 @@ class LevelUndo:
                     "the quantity has been replaced by {reset}", reset=reset.name
                 )
                 continue
+            spared = self._run.spared(movement, key, change)
+            if (change - spared) * change <= 0:  # The rebooked rows need no room, and cover it all.
+                feasible[key] = change
+                continue
+            change -= spared
             quantity = min(abs(change), room[key])
             may_be_short = self._may_be_short(movement, key, room[key])
             if change < 0 and may_be_short and quantity < -change:  # The servers cover the rest.
@@ -235,8 +259,9 @@ class LevelUndo:
                 else:
                     # `remainders` makes a message of this number once it knows how much is missing.
                     self._obstacles[key] = levels[key].reserved + levels[key].committed
-            if quantity:
-                feasible[key] = quantity if change > 0 else -quantity
+            possible = spared + (quantity if change > 0 else -quantity)
+            if possible * change > 0:
+                feasible[key] = possible
                 room[key] -= quantity
         return feasible
 
@@ -250,10 +275,7 @@ class LevelUndo:
             return
         for key, change in changes.items():
             sku, location = key
-            quantity = abs(change)
-            if change == owed.get(key, 0):
-                # A complete reversal also covers the units that a count had absorbed.
-                quantity = movement.left(key)
+            quantity = movement.units_of(key, change)
             # The change by a `set` import can exceed the limit of one line.
             for left in range(quantity, 0, -LIMITS.quantity_max):
                 yield LineRow(sku, min(left, LIMITS.quantity_max), location)
