@@ -128,8 +128,8 @@ def test_marks_keep_their_released_format(shop: OrderImportStore) -> None:
     for rows in ("1,A,2,,1.3.26,gift", "1,A,3,paid,1.3.26,", "1,A,1,,, 2,A,1,void,,"):
         shop.load(f"{STATUS},date,note", rows, **options)
     assert list(dict.fromkeys(entry.note for entry in shop.ledger() if entry.note)) == [
-        "gift (dated 1.3.26); import x",
-        "order changed (dated 1.3.26; paid); import x",
+        "gift (document file=orders.csv) (dated 1.3.26); import x",
+        "order changed (document file=orders.csv) (dated 1.3.26; paid); import x",
         "order changed; import x",
         "order cancelled; import x",
     ]
