@@ -81,7 +81,7 @@ def test_import_heading_mapping_can_be_saved_and_reused(
 ) -> None:
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
     stocked(shop, "imp-7")
-    file = write("came.csv", "Ding,Zahl", "imp-7,5")
+    file = write("first.csv", "Ding,Zahl", "imp-7,5")
     assert "--map" in shop("import", file, "--kind", "receive").err
     message = ("--map", "Ding=sku", "--map", "Zahl=quantity", "--remember", "supplier")
     assert shop("import", file, "--kind", "receive", *message).status == 0
@@ -99,7 +99,7 @@ def test_rejected_lines_can_be_corrected_and_imported_separately(
     shop: CommandLine, write: Write, tmp_path: Path
 ) -> None:
     stocked(shop, "imp-8")
-    file = write("came.csv", "sku,quantity", "imp-8,5", "imp-8,2.5")
+    file = write("partly.csv", "sku,quantity", "imp-8,5", "imp-8,2.5")
     rest = tmp_path / "rest.csv"
     ran = shop("import", file, "--kind", "receive", "--skip-errors", "--refused", str(rest))
     assert (ran.status, ran.out.splitlines()[-1]) == (
@@ -129,7 +129,7 @@ def test_count_import_records_scans(shop: CommandLine, write: Write) -> None:
 @pytest.mark.slow
 def test_invalid_line_stops_an_import_before_any_change(shop: CommandLine, write: Write) -> None:
     stocked(shop, "imp-3")
-    file = write("came.csv", "sku,quantity", "imp-3,5", "imp-3,2.5")
+    file = write("invalid.csv", "sku,quantity", "imp-3,5", "imp-3,2.5")
     rehearsed = shop("import", file, "--kind", "receive", "--dry-run")
     assert (rehearsed.status, rehearsed.out.splitlines()[-1]) == (1, "2 lines, 1 would be rejected")
     stopped = shop("import", file, "--kind", "receive")

@@ -2,11 +2,13 @@
 
 import os
 import pty
+import re
 import subprocess
 import sys
 from contextlib import suppress
 
 import pytest
+from support.cli.command_line import stocked
 
 WITHOUT_WAIT = """
 import runpy, distinv.cli.files.confirming
@@ -31,10 +33,10 @@ def unattended(shop, file):
 def at_terminal(one_server, file):
     """Return a function that imports the file, types lines and then Ctrl+D."""
 
-    def run(*lines, end="\x04", kind="set"):
+    def run(*lines, end="\x04", kind="set", options=()):
         ours, theirs = pty.openpty()
         os.write(ours, "\n".join([*lines, end]).encode())
-        command = [sys.executable, "-c", WITHOUT_WAIT, "import", file, "--kind", kind]
+        command = [sys.executable, "-c", WITHOUT_WAIT, "import", file, "--kind", kind, *options]
         with subprocess.Popen(
             [*command, *one_server.client_arguments], stdin=theirs, stdout=theirs, stderr=theirs
         ) as process:
@@ -146,3 +148,37 @@ def test_another_supplier_can_be_named(shop, file, at_terminal):
     file.write_text("sku,quantity\nsinappi,5\n")
     status, shown = at_terminal("source=market stall", "y", kind="receive")
     assert (status, on_hand(shop, "sinappi")) == (0, 9), shown
+
+
+@pytest.mark.slow
+def test_replaces_is_previewed_confirmed_and_reported(shop, file, at_terminal):
+    stocked(shop, "hilla")
+    file.write_text("sku,quantity\nhilla,120\n")
+    command = "import", str(file), "--kind", "receive"
+    wrong = shop(*command, "--json").json["import_id"]
+    note = f"note: this file replaces import {wrong}"
+    file.write_text("Code,Qty\nhilla,12\n")
+    options = "--replaces", wrong
+    preview = shop(*command, *options, "--dry-run").out
+    assert note in preview
+    assert re.search(r"hilla\W+main\W+130\W+22\b", preview)
+    status, shown = at_terminal("", "q", kind="receive", options=options)
+    assert (status, note in shown, on_hand(shop, "hilla")) == (2, True, 130)
+    status, shown = at_terminal("y", kind="receive", options=options)
+    assert (status, on_hand(shop, "hilla")) == (0, 22)
+    assert note in shown.partition("import id: ")[2]
+    assert "1 already applied" in shop(*command, *options).out
+
+
+@pytest.mark.slow
+def test_question_about_a_corrected_file_is_answered_with_replaces(shop, file, at_terminal):
+    stocked(shop, "mesi")
+    note = "reference,sku,quantity\n{},mesi,12\n"
+    file.write_text(note.format("DN-7"))
+    command = "import", str(file), "--kind", "receive"
+    wrong = shop(*command, "--json").json["import_id"]
+    file.write_text(note.format("DN-8"))
+    assert f"--replaces {wrong}" in shop(*command).err
+    status, shown = at_terminal("a2", "y", kind="receive")
+    assert (status, on_hand(shop, "mesi")) == (0, 22)
+    assert f"note: this file replaces import {wrong}" in shown

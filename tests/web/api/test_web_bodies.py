@@ -1,5 +1,7 @@
 """No operation runs if part of its request is missing or would be ignored."""
 
+import re
+
 import pytest
 from support.web.asgi_caller import Caller
 from support.web.every_operation import every_request, last_seq
@@ -79,3 +81,17 @@ async def test_import_without_stock_names_the_parameter_happened(call):
     assert "happened=true" in refused.json["report"]["notes"][-1]
     report = (await call("POST", "/imports/adjust?happened=true&dry_run=true", body=body)).json
     assert [line["sku"] for line in report["new_shortfalls"]] == ["MUG"]
+
+
+@pytest.mark.slow
+async def test_import_replaces_another_and_records_only_a_given_file_name(call):
+    wrong = await call("POST", "/imports/receive", body=b"sku,quantity\nMUG,120\n")
+    path = f"/imports/receive?replaces={wrong.json['import_id']}&file_name=note.csv"
+    body = b"sku,quantity\nMUG,12\n"
+    (change,) = (await call("POST", f"{path}&dry_run=true", body=body)).json["largest_changes"]
+    assert (change["before"], change["after"]) == (125, 17)
+    assert [(await call("POST", path, body=body)).json["applied"] for _ in range(2)] == [1, 0]
+    ledger = (await call("GET", "/ledger?sku=MUG")).body.decode()
+    assert re.findall(r"file=(\S+)", ledger) == ["note.csv"]
+    unknown = await call("POST", "/imports/receive?replaces=unknown", body=body)
+    assert unknown.status == 404
