@@ -59,12 +59,12 @@ TABLES = {
     "reservations": ("reservations", "--reference", "{}"),
     "low-stock": ("low-stock",),
     "reorders": ("reorders",),
-    "expect": ("expect", "{}=1", "--reference", "order {}", "--supplier", "{}", "--update"),
+    "expect": ("expect", "{}=1", "--reference", "order {0} {1}", "--supplier", "{}"),
     "incoming": ("incoming", "list", "--sku", "{}"),
     "ledger": ("ledger", "--reference", "{}"),
     "watch": ("watch", "--after", "0", "--limit", "1", "--prefix", "{}"),
 }
-"""Commands that print tables, with `{}` wherever a name can be given."""
+"""Commands that print tables, with `{}` wherever a name can be given. `{1}` is the output."""
 BY_NUMBER = {"amend", "extend", "commit", "release", "fulfill", "reverse", "count", "resolve"}
 """Commands that take an id or a key, and print the same receipts and tables."""
 NO_NAMES = {
@@ -121,7 +121,7 @@ def test_tables_sanitize_untrusted_names(name: str, shop: CommandLine, output: s
         check(shop(*action, name), name)
     assert shop("reorder-point", f"{name}=100").status == 0
     for arguments in TABLES.values():
-        check(shop(*(part.format(name) for part in arguments)), name)
+        check(shop(*(part.format(name, output) for part in arguments)), name)
     wrong = shop("receive", f"{name}=1", "--location", name, "--reference", name, "--json").json
     edit = shop("items", "put", name, "--name", f"{name} {output}", "--json").json
     check(shop("undo", str(wrong["seq"]), str(edit["version"]), "--yes"), name)
