@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from distinv.cli.output import print_table, say
+from distinv.cli.inventory.amounts import amount_of
+from distinv.cli.output import Amount, print_table, say
 
 if TYPE_CHECKING:
     from distinv.import_report import ImportReport
-    from distinv.model import Line
+    from distinv.model import Item, Line
 
 _ROWS_SHOWN = 20
 _PREVIEW_ROWS = 5
@@ -34,7 +35,7 @@ def show_preview(preview: ImportReport, earlier: ImportReport | None) -> None:
     if has_changed("largest_changes"):
         _show_largest_changes(preview, _PREVIEW_ROWS)
     if has_changed("waiting_changes"):
-        show_waiting(preview.waiting_changes, _PREVIEW_ROWS)
+        show_waiting(preview.waiting_changes, preview.scaled_items, _PREVIEW_ROWS)
     if has_changed("errors"):
         _show_errors(preview, _PREVIEW_ROWS)
     if has_changed("totals"):
@@ -69,7 +70,7 @@ def show_details(report: ImportReport) -> None:
         _show_statuses(report)
     if report.dry_run:
         _show_largest_changes(report)
-    show_waiting(report.waiting_changes)
+    show_waiting(report.waiting_changes, report.scaled_items)
     _show_errors(report)
 
 
@@ -101,19 +102,29 @@ def _show_statuses(report: ImportReport) -> None:
 def _show_largest_changes(report: ImportReport, limit: int | None = None) -> None:
     if not report.largest_changes:
         return
-    rows = [
-        (change.sku, change.location, change.before, change.after)
-        for change in report.largest_changes[:limit]
-    ]
+    rows = []
+    for change in report.largest_changes[:limit]:
+        item = report.scaled_items.get(change.sku)
+        levels = _in_unit(item, change.before), _in_unit(item, change.after)
+        rows.append((change.sku, change.location, *levels))
     title = f"{report.level_change_count} levels would change; the largest changes:"
     print_table(("sku", "location", "before", "after"), rows, title=title)
 
 
-def show_waiting(changes: Sequence[Line], limit: int = _ROWS_SHOWN) -> None:
+def _in_unit(item: Item | None, quantity: int) -> Amount | int:
+    return quantity if item is None else amount_of(item, quantity)
+
+
+def show_waiting(
+    changes: Sequence[Line], items: Mapping[str, Item], limit: int = _ROWS_SHOWN
+) -> None:
     """Print the changes of the units that wait for their parcels."""
     if not changes:
         return
-    rows = [(line.sku, line.location, line.quantity) for line in changes[:limit]]
+    rows = [
+        (line.sku, line.location, _in_unit(items.get(line.sku), line.quantity))
+        for line in changes[:limit]
+    ]
     print_table(("sku", "location", "change"), rows, title="units awaiting shipment:")
     if len(changes) > len(rows):
         say(f"… and {len(changes) - len(rows)} more")

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any, TextIO
 
 import msgspec
+from msgspec.structs import replace
 
 from distinv._util.messages import Message
 from distinv.errors import InvalidRequest
@@ -26,6 +27,9 @@ SEPARATORS = ",;\t|"
 _UNMATCHED_QUOTES = Message(
     "a cell in this line starts with a quotation mark, but does not end at the next one; remove "
     "the marks, or put the whole cell in quotation marks and double those inside it"
+)
+BACKSLASH_QUOTES = Message(
+    "a quotation mark in this line follows a backslash, instead of being doubled"
 )
 _NUMBER = re.compile(r"\s*[+-]?\d[\d.,]*\s*")
 _INCH_MARK = re.compile(r'\d"\s*$')
@@ -122,18 +126,23 @@ class _Lines(Iterator[str]):
         return text
 
 
-def csv_rows(path: Path, encoding: str, separator: str) -> Rows:
+def csv_rows(path: Path, encoding: str, separator: str, *, backslash_escapes: bool) -> Rows:
     """Return a row source that reopens the file each time, since an import makes several passes."""
 
     def rows(width: int | None) -> Iterator[CellRow]:
         with open_text(path, encoding, newline="") as file:
-            yield from parse_csv(file, separator, width=width)
+            yield from parse_csv(file, separator, width=width, backslash_escapes=backslash_escapes)
 
     return Rows(rows)
 
 
 def parse_csv(
-    file: TextIO, separator: str, *, width: int | None, keeps_spaces: bool = False
+    file: TextIO,
+    separator: str,
+    *,
+    width: int | None,
+    keeps_spaces: bool = False,
+    backslash_escapes: bool = False,
 ) -> Iterator[CellRow]:
     """Yield the rows that are not empty. `width` is the number of headings, if it is known.
 
@@ -142,7 +151,13 @@ def parse_csv(
     # A product's description can exceed the default, and the module has no limit per reader.
     csv.field_size_limit(max(csv.field_size_limit(), ROW_CHARS))
     lines = _Lines(file)
-    reader = csv.reader(lines, delimiter=separator, skipinitialspace=not keeps_spaces, strict=True)
+    reader = csv.reader(
+        lines,
+        delimiter=separator,
+        skipinitialspace=not keeps_spaces,
+        escapechar="\\" if backslash_escapes else None,
+        strict=True,
+    )
     taken = lines.taken
     while True:
         taken.clear()
@@ -152,7 +167,9 @@ def parse_csv(
         except StopIteration:
             return
         except csv.Error:
-            yield from _misquoted(taken, line, separator)
+            may_be_escaped = not backslash_escapes and '\\"' in taken[-1]
+            for row in _misquoted(taken, line, separator):
+                yield replace(row, problem=BACKSLASH_QUOTES) if may_be_escaped else row
             continue
         is_multiline = len(taken) > 1
         if is_multiline and _are_rows(taken, separator, widths=(width, len(cells))):

@@ -37,7 +37,7 @@ _NOT_FOR_FILES = ("idna", "punycode", "raw-unicode-escape", "undefined", "unicod
 """Python codecs that are rejected because they take quadratic time or produce lone surrogates."""
 _WESTERN = "cp1252"
 _UNICODE = ("utf-8", "utf-16-le", "utf-16-be")
-_WINDOWS = {
+_CODE_PAGES = {
     "cp1252": Message("Western European"),
     "cp1250": Message("Central European"),
     "cp1251": Message("Cyrillic"),
@@ -51,13 +51,10 @@ _WINDOWS = {
     "cp1255": Message("Hebrew"),
     "cp1256": Message("Arabic"),
     "cp874": Message("Thai"),
-}
-_OFFERED = {
-    "utf-8": "Unicode",
-    **_WINDOWS,
     "cp850": Message("Western European DOS"),
     "mac_roman": Message("Western European Mac"),
 }
+_OFFERED = {"utf-8": "Unicode", **_CODE_PAGES}
 """The encodings that a question offers. The option `encoding` also accepts others."""
 _WORD = re.compile(r"[^\s;,|\"]+")
 
@@ -111,6 +108,12 @@ def inspect_file(
     start = start[:_START_BYTES]
     detected = encoding or _detect(sample)
     reject_binary(path, start, detected if encoding or _is_unicode(detected) else "utf-8")
+    if encoding is None and not has_zero_bytes and _is_mostly_utf8(sample):
+        cause = Message(
+            "the file is in UTF-8, but line {line} is damaged; type that line again",
+            line=_undecodable_line(path, "utf-8"),
+        )
+        raise _which_encoding(cause, sample, detected)
     encoding = encoding or _accepted(detected, sample, usual if guess else "")
     return Content(encoding, digest, start.decode(encoding, "replace"), _note(sample, encoding))
 
@@ -227,6 +230,14 @@ def _is_unicode(encoding: str | None) -> bool:
     return encoding is not None and encoding.startswith("utf")
 
 
+def _is_mostly_utf8(sample: bytes) -> bool:
+    """Return whether the stray bytes are no more than the valid characters outside ASCII."""
+    text = sample.decode(errors="replace")
+    stray = text.count("\N{REPLACEMENT CHARACTER}")
+    outside_ascii = len(text) - len(text.encode("ascii", errors="ignore"))
+    return 2 * stray <= outside_ascii
+
+
 def _detect(sample: bytes) -> str:
     """Return chardet's result, or "" if it has none."""
     import chardet  # Loading it is slow, and most files are UTF-8.
@@ -234,7 +245,7 @@ def _detect(sample: bytes) -> str:
     result = chardet.detect(
         sample,
         max_bytes=_CHUNK_BYTES,
-        include_encodings=(*_UNICODE, *_WINDOWS),
+        include_encodings=(*_UNICODE, *_CODE_PAGES),
         compat_names=False,
     )
     return result["encoding"] or ""

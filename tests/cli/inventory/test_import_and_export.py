@@ -52,6 +52,13 @@ def test_import_format_defaults_to_the_file_extension(shop: CommandLine, write: 
 
 
 @pytest.mark.slow
+def test_import_dry_run_shows_quantities_in_their_unit(shop: CommandLine, write: Write) -> None:
+    file = write("weighed.csv", "sku,on_hand,unit", "imp-rice,1.5,kg")
+    options = "--kind", "set", "--occurred-at", "now", "--new-item-scale", "3", "--dry-run"
+    assert "0.000 kg  1.500 kg" in shop("import", file, *options).out
+
+
+@pytest.mark.slow
 def test_import_dry_run_shows_what_would_change(shop: CommandLine, write: Write) -> None:
     stocked(shop, "imp-4")
     stocked(shop, "imp-unlisted")

@@ -200,7 +200,10 @@ class BatchedFile(Import):
         check = await self._backend.run_blocking(
             partial(ComponentCheck, self._spool, self.tally, self.details)
         )
-        for row in await check.answered_rows(self._backend, choice):
+        await check.read_catalog(self._backend)
+        convert = partial(check.converted_rows, self._table, self._spool)
+        converted = await self._backend.run_blocking(convert)
+        for row in converted + await check.answered_rows(self._backend, choice):
             self._spool.replaced[row.line] = row
         if not self._is_rerun:
             await check.reject_invalid(self._backend)

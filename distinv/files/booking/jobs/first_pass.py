@@ -11,6 +11,7 @@ from distinv.files.booking.report.tally import Tally
 from distinv.files.booking.stock.item_details import ItemDetails
 from distinv.files.booking.stock.named_items import FileNames
 from distinv.files.formats.cell_formats import is_blank, is_total, number_of, total_of
+from distinv.files.formats.cells import BACKSLASH_QUOTES
 from distinv.files.questions import answer, asking
 from distinv.files.reading.rows.dating import dated_rows
 from distinv.files.reading.rows.import_rows import FileKind, ImportRow, NothingToDo, key_of
@@ -176,6 +177,9 @@ class FirstPass:
 
     def _parse(self, row: Row) -> ImportRow:
         """Parse and check a row. Raises NothingToDo or InvalidRequest."""
+        if row.problem == BACKSLASH_QUOTES:
+            escapes = answer(Message("read backslashes as escapes"), backslash_escapes=True)
+            raise asking(Question("backslash_escapes", "", row.problem, (escapes,)))
         if row.problem:
             raise InvalidRequest(row.problem)
         if row.skip:
@@ -352,7 +356,8 @@ class FirstPass:
         """Return `first` with the fields that `row` adds. Reject `row` if the two contradict."""
         assert first.item is not None
         assert row.item is not None
-        known = asdict(first.item) | {"components": first.kit}
+        item = first.item
+        known = asdict(item) | {"components": first.kit}
         added = {}
         for name, value in (asdict(row.item) | {"components": row.kit}).items():
             if value is None or value == known[name]:
@@ -368,5 +373,6 @@ class FirstPass:
             added[name] = value
         self.tally.merge(first.line, row.line)
         self.notes[Message("lines with the same SKU were merged")] = None
-        kit = added.pop("components", first.kit)
-        return replace(first, item=replace(first.item, **added), kit=kit)
+        if kit := added.pop("components", None):
+            first = replace(first, kit=kit, written_parts=row.written_parts)
+        return replace(first, item=replace(item, **added))

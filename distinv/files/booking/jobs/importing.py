@@ -26,7 +26,12 @@ from distinv.files.booking.history.reimport import StillBooked, id_after_undos, 
 from distinv.files.booking.jobs.first_pass import FirstPass
 from distinv.files.booking.jobs.spool import Spool
 from distinv.files.booking.report.rejected_lines import write_rejected
-from distinv.files.booking.report.reporting import can_report, new_shortfalls, shortfall_note
+from distinv.files.booking.report.reporting import (
+    can_report,
+    in_unit,
+    new_shortfalls,
+    shortfall_note,
+)
 from distinv.files.booking.report.tally import ERRORS_KEPT, Tally
 from distinv.files.booking.stock.false_items import check_line_numbers, final_sum
 from distinv.files.booking.stock.figures import Figures
@@ -45,7 +50,7 @@ from distinv.inventory.protocol.kits import parts_of
 from distinv.inventory.protocol.level_key import LevelKey
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.layout import Layout
-from distinv.model import Count, Line, Location, Shortage
+from distinv.model import Count, Item, Line, Location, Shortage
 
 ShowProgress = Callable[[int, int], object]
 
@@ -499,6 +504,7 @@ class Import(ABC):
             totals=self.figures.totals(),
             largest_changes=self.figures.largest_changes(),
             new_shortfalls=shortfalls,
+            scaled_items=self.figures.scaled_items(),
             columns=self._table.meanings,
             layout=self._table.used_layout(in_units=self._units.in_units),
             unconfirmed=tuple(self._table.unconfirmed),
@@ -547,7 +553,7 @@ class Import(ABC):
         yield from self.details.notes.values()
         yield from self.tally.notes()
         if shortfalls:
-            yield shortfall_note(shortfalls)
+            yield shortfall_note(shortfalls, self.figures.scaled_items())
         # The advice is to import with `happened`, so it is given only where that is possible.
         if self._lacks_stock and self.kind.name in MOVEMENT_KINDS and can_report(self._backend):
             yield advice_to_report()
@@ -567,20 +573,22 @@ class Import(ABC):
             shortage = by_level.get(key_of(row))
             if shortage is None:
                 continue
+            unit, scale = self.figures.unit_of(row.sku)
+            item = Item(row.sku, unit=unit, scale=scale)
             message = Message(
                 "not enough stock of {sku!r} at {location!r}: {requested} requested, "
                 "{available} available",
                 sku=shortage.sku,
                 location=shortage.location,
-                requested=shortage.requested,
-                available=shortage.available,
+                requested=in_unit(shortage.requested, item),
+                available=in_unit(shortage.available, item),
             )
             if obstacles and shortage in obstacles:
                 message = Message(
                     "{shortage}, because open orders need {ordered} of the {on_hand} on hand",
                     shortage=message,
-                    ordered=obstacles[shortage].ordered,
-                    on_hand=obstacles[shortage].on_hand,
+                    ordered=in_unit(obstacles[shortage].ordered, item),
+                    on_hand=in_unit(obstacles[shortage].on_hand, item),
                 )
             increase_line = self._last_increases.get(key_of(row), 0)
             if increase_line > max(reordered_to, row.line):

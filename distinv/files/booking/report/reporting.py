@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 
 from distinv._util.messages import Message, join_messages
 from distinv.api.backend import Backend
-from distinv.model import Line
+from distinv.model import Item, Line
 
 _SHORTFALLS_SHOWN = 10
 
@@ -20,12 +20,17 @@ def new_shortfalls(growth: Mapping[tuple[str, str], int]) -> tuple[Line, ...]:
     return tuple(sorted(lines, key=lambda line: (-line.quantity, line.sku, line.location)))
 
 
-def shortfall_note(shortfalls: Sequence[Line]) -> Message:
+def in_unit(quantity: int, item: Item | None) -> str:
+    """Return a quantity as text, such as "1.5 kg". An item without decimals need not be given."""
+    return f"{item.from_units(quantity):f} {item.unit}" if item and item.scale else str(quantity)
+
+
+def shortfall_note(shortfalls: Sequence[Line], items: Mapping[str, Item]) -> Message:
     """Name the first of the new shortfalls."""
     shown = [
         Message(
             "{quantity} of {sku!r} at {location!r}",
-            quantity=line.quantity,
+            quantity=in_unit(line.quantity, items.get(line.sku)),
             sku=line.sku,
             location=line.location,
         )

@@ -15,10 +15,12 @@ from distinv.api.backend import Backend
 from distinv.api.history.units import fixed_components
 from distinv.errors import Rejected
 from distinv.files.booking.report.tally import Tally
-from distinv.files.booking.stock.item_details import ItemDetails
+from distinv.files.booking.stock.item_details import ItemDetails, items_after_import
 from distinv.files.booking.stock.names import scan_items
+from distinv.files.booking.stock.part_units import with_converted_parts
 from distinv.files.questions import answer
 from distinv.files.reading.rows.import_rows import ImportRow
+from distinv.files.reading.rows.table import Table
 from distinv.inventory.protocol.commands import Metadata, SetComponents
 from distinv.inventory.protocol.outcomes import ItemRow, PartSet
 from distinv.inventory.protocol.reasons import CORRECTION
@@ -51,10 +53,20 @@ class ComponentCheck:
         self._changed: list[ImportRow] = []
         """The rows that need a correction, each with its kit's earlier parts."""
 
-    async def answered_rows(self, backend: Backend, choice: str | None) -> list[ImportRow]:
-        """Read the catalog, and return the rows that `changed_kits` replaces. Call this first."""
+    async def read_catalog(self, backend: Backend) -> None:
+        """Call this first, and then the other methods in their order."""
         if self._rows:
             await scan_items(backend, self._note)
+
+    def converted_rows(self, table: Table, rows: Iterable[ImportRow]) -> list[ImportRow]:
+        """Return the rows of kits, with their parts in the smallest units. This blocks."""
+        items = items_after_import(self._wanted, self._existing, rows)
+        self._rows = with_converted_parts(self._rows, table, items, self._tally)
+        self._parts |= {row.sku: row.kit.components for row in self._rows if row.kit}
+        return self._rows
+
+    async def answered_rows(self, backend: Backend, choice: str | None) -> list[ImportRow]:
+        """Return the rows that `changed_kits` replaces."""
         if choice == "correct":  # This covers unchanged kits too, so that a rerun sends the same.
             return [_with_kit(row, self._parts[row.sku], CORRECTION) for row in self._rows]
         found = await backend.run_each(self._with_kept_parts, self._rows)

@@ -8,7 +8,7 @@ from heapq import nlargest
 from distinv.files.booking.stock.names import Names
 from distinv.files.booking.stock.units import UnitConverter
 from distinv.inventory.protocol.outcomes import Accepted, LevelRow
-from distinv.model import TRANSIT, LevelChange, Line
+from distinv.model import TRANSIT, Item, LevelChange, Line
 
 LARGEST = 10
 """Number of level changes listed in the report."""
@@ -74,6 +74,15 @@ class Figures:
         if item is None:
             return self._units.of_new_items.get(sku, "each"), 0
         return item.unit, item.scale
+
+    def scaled_items(self) -> dict[str, Item]:
+        """Return the items with decimals among the largest changes, shortfalls and orders."""
+        items = {}
+        for sku, _ in [*self.largest(), *self.shortfalls, *self._waiting]:
+            unit, scale = self.unit_of(sku)
+            if scale:
+                items[sku] = Item(sku, unit=unit, scale=scale)
+        return items
 
     def add_booked(self, sent: Mapping[tuple[str, str], int], outcome: Accepted) -> None:
         """Record the changes that a command has `sent`, except those that counts contained."""

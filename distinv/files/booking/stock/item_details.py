@@ -142,7 +142,8 @@ class ItemDetails:
         with_points = [cells for cells in rows if not is_blank(cells.reorder_point)]
         if with_points:
             # A reorder point is in the unit that its item is about to have.
-            items = _items_after_import(with_points, {**names.items, **new_scaled_items}, parsed)
+            skus = [cells.sku for cells in with_points]
+            items = items_after_import(skus, {**names.items, **new_scaled_items}, parsed)
             units = UnitConverter(self._table, items, in_units)
             units.defaults_to_smallest = False
             self._read_points(with_points, units)
@@ -366,14 +367,14 @@ class ItemDetails:
         return operations
 
 
-def _items_after_import(
-    rows: Sequence[_Cells], existing: Mapping[str, ItemRow | None], parsed: Iterable[ImportRow]
+def items_after_import(
+    skus: Iterable[str], existing: Mapping[str, ItemRow | None], parsed: Iterable[ImportRow]
 ) -> dict[str, ItemRow]:
-    """Return the items of `rows`, with the unit and scale that the `parsed` file gives them.
+    """Return some items, with the unit and scale that the `parsed` file gives them.
 
     One line can set both a scale and a reorder point, so `1.5` must be read by the new scale.
     """
-    items = {cells.sku: existing.get(cells.sku) or NEW_ITEM for cells in rows}
+    items = {sku: existing.get(sku) or NEW_ITEM for sku in skus}
     for row in parsed:
         update = row.item
         if update and row.sku in items:

@@ -312,7 +312,7 @@ class Undo:
             )
         shortfalls = await self._levels.new_shortfalls(changes)
         if shortfalls and self._happened:
-            self._notes.append(shortfall_note(shortfalls))
+            self._notes.append(shortfall_note(shortfalls, items={}))
         remainders = self._levels.remainders() + self._items.remainders()
         remainders.sort(key=lambda remainder: (remainder.sku, remainder.location))
         return UndoReport(

@@ -87,6 +87,8 @@ class ImportRow(ArrayStruct, frozen=True, gc=False):
     """Whether the row has the time at which its goods left, which no other line's can replace."""
     has_location: bool = True
     """Whether the file or its layout states the location, which is otherwise a default."""
+    written_parts: dict[str, str] | None = None
+    """The original text of each part's quantity that is no plain integer. `kit` has 1 for those."""
 
     def with_amount(self, amount: int | UnreadNumber) -> ImportRow:
         if isinstance(amount, UnreadNumber):
@@ -292,13 +294,21 @@ def _about(row: Row) -> Metadata:
 def _read_item(row: Row) -> ImportRow:
     """Parse a row of an `items` file, with the same validation as a call of `put_item`."""
     sku = _sku(row)
+    components = _json_object(row, "components")
+    written_parts = {}
+    if isinstance(components, dict):
+        for part, value in components.items():
+            amount = amount_of(value, "components")
+            if isinstance(amount, UnreadNumber):
+                written_parts[part] = amount.text
+        components = components | dict.fromkeys(written_parts, 1)
     call = calls.put_item(
         sku,
         name=_text(row, "name"),
         unit=_text(row, "unit"),
         scale=_scale(row),
         attributes=_json_object(row, "attributes"),
-        components=_json_object(row, "components"),
+        components=components,
         discontinued=_bool(row, "discontinued"),
     )
     item, *further = call.operations
@@ -307,7 +317,7 @@ def _read_item(row: Row) -> ImportRow:
         return ImportRow(row.line, sku, item=item)
     (kit,) = further
     assert isinstance(kit, commands.SetComponents)
-    return ImportRow(row.line, sku, item=item, kit=kit)
+    return ImportRow(row.line, sku, item=item, kit=kit, written_parts=written_parts or None)
 
 
 # --- operations -------------------------------------------------------------------------------

@@ -280,4 +280,8 @@ def candidates_of(path: Path, content: Content, options: ImportOptions) -> dict[
     marked = re.match(r'\ufeff?"?sep=([^"\r\n\0])', content.start)  # Excel's convention
     if marked is not None and options.separator is None:
         separators = marked[1]
-    return {separator: csv_rows(path, content.encoding, separator) for separator in separators}
+    escapes = bool(options.backslash_escapes)
+    return {
+        separator: csv_rows(path, content.encoding, separator, backslash_escapes=escapes)
+        for separator in separators
+    }
