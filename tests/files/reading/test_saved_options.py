@@ -26,7 +26,7 @@ SAMPLES = {
     "sheet": "Goods",
 }
 """A value for each option that is neither a choice nor a flag."""
-STOCK_LIST_OPTIONS = ("negative_stock", "new_item_scale", "missing_skus")
+STOCK_LIST_OPTIONS = ("negative_stock", "new_item_scale", "missing_skus", "stock_figures")
 NEEDED_FOR_HEADINGS = ("separator", "sheet")
 """The page detects these in each file, because it finds the layout by the headings."""
 LATER_COLUMNS = ({}, {"note": "by post"}, {"note": "by post", "Gift message": "Enjoy"})

@@ -14,6 +14,7 @@ from distinv.api.arguments import as_happened
 from distinv.api.backend import Backend
 from distinv.api.memos import WithMemo, list_with_memos
 from distinv.files.booking.history.quantities import are_equal
+from distinv.files.reading.rows.systems import ForSale, systems
 from distinv.inventory.protocol.commands import (
     Amend,
     Backorder,
@@ -28,6 +29,7 @@ from distinv.inventory.protocol.level_key import LevelKey
 from distinv.inventory.protocol.outcomes import State
 from distinv.model import MAIN, ReservationState
 
+ETSY = "Etsy"
 _MEMO_PREFIX = b"distinv:import:"
 _STATES: tuple[ReservationState, ...] = ("waiting", "committed")
 """A person can commit the backorder, and its goods then still wait."""
@@ -43,7 +45,7 @@ class WaitingMemo(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True,
     seen_us: int
     """The last time at which the goods are known to have been on the shelf."""
     is_subtracted_in_shop: bool = False
-    """Whether the web shop's own stock figure already lacks these units.
+    """For a file of no known format, whether the web shop's stock figure lacks these units.
 
     WooCommerce subtracts an order that is processing or on hold, but not a pending one.
     """
@@ -59,6 +61,23 @@ class WaitingMemo(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True,
     """See `ImportMark.unlisted`."""
     is_released: bool = False
     """Whether an import or an undo has released the order, and not a person."""
+
+    @property
+    def system(self) -> str:
+        """The name of the format that ends `source`, or "" for a file of no known format."""
+        names = [ETSY, *[system.name for system in systems()]]
+        return next(filter(self.source.endswith, names), "")
+
+    @property
+    def shop(self) -> str:
+        """The user's name for the source, or ""."""
+        return self.source.removesuffix(self.system).removesuffix("/")
+
+    def is_missing_from(self, for_sale: ForSale) -> bool:
+        """Return whether such a list of the order's shop lacks its units."""
+        if for_sale.orders == "":
+            return self.is_subtracted_in_shop
+        return for_sale.orders in (None, self.system)
 
     def encode(self) -> bytes:
         return _MEMO_PREFIX + msgspec.json.encode(self)

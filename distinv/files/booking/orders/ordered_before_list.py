@@ -1,6 +1,6 @@
-"""Ask whether a stock list from WooCommerce already lacks the units of a file's new orders.
+"""Ask whether a list of what is for sale already lacks the units of a file's new orders.
 
-If the list came first, it could not get their units; see `stock.woocommerce_lists`. Reserving
+If the list came first, it could not get their units; see `stock.for_sale_lists`. Reserving
 or shipping them would then subtract them a second time. One answer therefore adds them to the
 list's figures, with adjustments at the time of that list.
 """
@@ -24,10 +24,11 @@ from distinv.files.booking.jobs.importing import in_parts
 from distinv.files.booking.orders.importing import OrderImport
 from distinv.files.booking.orders.ledger import order_key
 from distinv.files.booking.orders.order import FileOrder, OrderPlan
-from distinv.files.booking.stock.woocommerce_lists import LIST_REFERENCE, record_as_listed
+from distinv.files.booking.stock.for_sale_lists import ANY_LIST, record_as_listed
 from distinv.files.questions import answer, asking
 from distinv.files.reading.rows.import_rows import key_of
 from distinv.files.reading.rows.spans import OPEN
+from distinv.files.reading.rows.systems import ForSale, systems
 from distinv.files.reading.rows.table import Table
 from distinv.inventory.protocol.commands import Adjust, LineRow, Metadata, Operation
 from distinv.inventory.protocol.level_key import LevelKey
@@ -37,7 +38,7 @@ from distinv.model import LedgerEntry, Question
 
 Plans = Callable[[], Iterable[tuple[FileOrder, OrderPlan]]]
 _ADJUSTMENTS_PER_COMMAND = 100
-_ADDED = Message("the units of orders that WooCommerce's stock list lacked are added to the stock")
+_ADDED = Message("the units of orders that the stock list lacked are added to the stock")
 
 
 class _Figure(NamedTuple):
@@ -46,6 +47,7 @@ class _Figure(NamedTuple):
     seq: int
     time_us: int
     loaded_at: datetime
+    rule: ForSale
 
 
 class _OrderLine(NamedTuple):
@@ -68,7 +70,8 @@ class OrdersBeforeList:
     async def ask(self, plans: Plans, answered: Mapping[LevelKey, LatestCount]) -> None:
         """Raise AnswerNeeded if orders precede a list. `answered` dates the undated lists."""
         choice = self._table.options.ordered_units
-        if choice == "ignore" or not self._job.shipping.may_be_woocommerce:
+        shipping = self._job.shipping
+        if choice == "ignore" or not (shipping.places_sales or shipping.may_show_waiting):
             return
         if self._backend.is_partitioned:  # No order waits there.
             return
@@ -86,15 +89,21 @@ class OrdersBeforeList:
     async def _find_figures(self, answered: Mapping[LevelKey, LatestCount]) -> None:
         """Find the figures that have followed an order, and that no count has replaced."""
         backend = self._backend
-        since_us = self._job.shipping.first_ordered_us
-        found = await brief_entries_since(backend, since_us, reference=LIST_REFERENCE)
+        shipping = self._job.shipping
+        exports = [system.for_sale for system in systems() if system.for_sale]
+        own = [rule for rule in exports if rule.orders == shipping.system_name]
+        rules = {rule.reference: rule for rule in [*own, ANY_LIST]}
+        found = []
+        for name in rules:
+            found += await brief_entries_since(backend, shipping.first_ordered_us, reference=name)
         entries = [entry for entry in full_entries(found) if entry.kind == "set_on_hand"]
         if not entries:
             return
         undone = await undone_among(backend, set(map(_import_of, entries)))
-        for entry in entries:  # The newest comes first.
+        for entry in sorted(entries, key=lambda entry: entry.seq, reverse=True):
             if _import_of(entry) not in undone:
-                figure = _Figure(entry.seq, time_us_of(entry.occurred_at or entry.at), entry.at)
+                time_us = time_us_of(entry.occurred_at or entry.at)
+                figure = _Figure(entry.seq, time_us, entry.at, rules[entry.reference or ""])
                 level = entry.sku, entry.location
                 known = self._figures.get(level)
                 if known is None or known.time_us < figure.time_us:
@@ -117,21 +126,21 @@ class OrdersBeforeList:
             if self._job.ledger.has(order.reference):
                 continue  # The list has allowed for it, or an earlier import has asked.
             ordered_us = self._job.shipping.ordered_us(order)
-            for level, units, left_us in _departures(plan):
+            for level, units, left_us in self._departures(plan):
                 figure = self._figures.get(level)
                 if not figure or not ordered_us <= figure.time_us <= left_us:
                     continue
                 known_us = self._listed_us.get(order.reference, 0)
                 self._listed_us[order.reference] = max(known_us, figure.time_us)
                 if not reservations.was_added_to_list(
-                    order.reference, figure.loaded_at, figure.seq
+                    order.reference, figure.rule, figure.loaded_at, figure.seq
                 ):
                     lacking[_OrderLine(order.reference, level)] += units
         return lacking
 
     async def _leave_out_recorded(self) -> None:
         """An import may have been interrupted between its adjustments and their orders."""
-        lines = {(_reference_of(line), line.level): line for line in self._lacking}
+        lines = {(self._reference_of(line), line.level): line for line in self._lacking}
         references = sorted({reference for reference, _ in lines})
         entries = await entries_of(self._backend, [{"reference": each} for each in references])
         for row in await rows_in(self._backend, entries):
@@ -143,13 +152,12 @@ class OrdersBeforeList:
     def _question(self) -> Question:
         time_us = max(self._figures[line.level].time_us for line in self._lacking)
         text = Message(
-            "some orders ({orders}) were placed before WooCommerce's stock list of {time}. "
-            "WooCommerce subtracts an order before its goods leave, so that list probably lacks "
-            "units that were still on the shelf",
+            "some orders ({orders}) were placed before the stock list of {time}. If that list "
+            "showed what was for sale, it lacks units that were still on the shelf",
             orders=listed(sorted({line.order for line in self._lacking})),
             time=self._table.dates.spans.shown(time_us),
         )
-        add = Message("add their units to the stock, because WooCommerce had subtracted them")
+        add = Message("add their units to the stock, because the shop had subtracted them")
         ignore = Message("add nothing, because the list included these units")
         answers = answer(add, ordered_units="add"), answer(ignore, ordered_units="ignore")
         return Question("ordered_units", "", text, answers)
@@ -163,28 +171,28 @@ class OrdersBeforeList:
             for line in lines:
                 sku, location = line.level
                 time_us = self._figures[line.level].time_us
-                about = Metadata(CORRECTION, _reference_of(line), note, time_us)
+                about = Metadata(CORRECTION, self._reference_of(line), note, time_us)
                 operations.append(Adjust((LineRow(sku, self._lacking[line]),), location, about))
-            key = order_key(LIST_REFERENCE, [import_id, *lines])
+            key = order_key(self._figures[lines[0].level].rule.reference, [import_id, *lines])
             await self._backend.send(calls.together(operations, key), None)
 
     async def record_as_seen(self) -> None:
         """Call this once the orders are reserved."""
         await record_as_listed(self._backend, self._listed_us)
 
+    def _departures(self, plan: OrderPlan) -> Iterator[tuple[LevelKey, int, int]]:
+        """Yield the level, the units and the time of leaving of what the shop has subtracted."""
+        for row in plan.dated_sale():
+            if row.is_placed:
+                yield key_of(row), row.quantity, row.about.occurred_at_us or OPEN
+        if plan.reserving:
+            for level, units in plan.reserving.units.items():
+                figure = self._figures.get(level)
+                if figure and plan.reserving.memo.is_missing_from(figure.rule):
+                    yield level, units, OPEN
 
-def _departures(plan: OrderPlan) -> Iterator[tuple[LevelKey, int, int]]:
-    """Yield the level, the units and the time of leaving of what WooCommerce has subtracted."""
-    for row in plan.dated_sale():
-        if row.is_placed:
-            yield key_of(row), row.quantity, row.about.occurred_at_us or OPEN
-    if plan.reserving and plan.reserving.memo.is_subtracted_in_shop:
-        for level, units in plan.reserving.units.items():
-            yield level, units, OPEN
-
-
-def _reference_of(line: _OrderLine) -> str:
-    return f"{LIST_REFERENCE}:{line.order}"[: LIMITS.reference_chars]
+    def _reference_of(self, line: _OrderLine) -> str:
+        return f"{self._figures[line.level].rule.reference}:{line.order}"[: LIMITS.reference_chars]
 
 
 def _import_of(entry: LedgerEntry) -> str:

@@ -10,6 +10,7 @@ from distinv.api.backend import Backend
 from distinv.api.many_lists import rows_of_each
 from distinv.api.memos import WithMemo, list_with_memos
 from distinv.files.booking.history.backorders import WaitingMemo, WaitingOrder
+from distinv.files.reading.rows.systems import ForSale
 from distinv.inventory.protocol.outcomes import State
 from distinv.inventory.protocol.rules import LIMITS, is_text
 from distinv.model import Reservation, ReservationState
@@ -114,11 +115,11 @@ class OrderReservations:
             return False
         return not released[max(released)].memo.is_released
 
-    def was_added_to_list(self, reference: str, loaded_at: datetime, seq: int) -> bool:
+    def was_added_to_list(self, order: str, rule: ForSale, loaded_at: datetime, seq: int) -> bool:
         """Return whether an order that an undo has released waited when a list was loaded."""
-        for reservation, memo in self._released.get(reference, {}).values():
+        for reservation, memo in self._released.get(order, {}).values():
             has_waited = reservation.created_at < loaded_at and reservation.version > seq
-            if has_waited and memo.is_subtracted_in_shop:
+            if has_waited and memo.is_missing_from(rule):
                 return True
         return False
 

@@ -15,7 +15,7 @@ from distinv._util.messages import Message
 from distinv.api.arguments import time_us_of
 from distinv.errors import InvalidRequest
 from distinv.files.booking.counts.moved import span_of
-from distinv.files.booking.history.backorders import WaitingMemo, WaitingOrder
+from distinv.files.booking.history.backorders import ETSY, WaitingMemo, WaitingOrder
 from distinv.files.booking.history.quantities import by_sku, units_of
 from distinv.files.booking.orders.first_pass import OrderPass
 from distinv.files.booking.orders.ledger import BookedOrders
@@ -57,8 +57,8 @@ class Shipping:
         self._signs: dict[Verdict, Sign] = {}
         system = system_of(table.headings)
         self._is_system = system is not None
-        self._system_name = system.name if system else _marketplace_of(table.headings)
-        self.source = f"{table.options.order_prefix}{self._system_name}"
+        self.system_name = system.name if system else _marketplace_of(table.headings)
+        self.source = f"{table.options.order_prefix}{self.system_name}"
         """The shop that the file is from. Its headings would not do, because they can change."""
         self._applies = not first_pass.is_unnumbered
         """Only an order with a number can be found again in a later file."""
@@ -308,11 +308,6 @@ class Shipping:
         spans = self._ordered.spans.values() if self._ordered else ()
         return min([span.start_us for span in spans], default=0)
 
-    @property
-    def may_be_woocommerce(self) -> bool:
-        """Whether the file is from a web shop of no known format, as WooCommerce's plugins are."""
-        return (self.places_sales or self.may_show_waiting) and not self._system_name
-
     def _order_date(self, order: FileOrder) -> Span | None:
         if self._ordered is None:
             return None
@@ -349,17 +344,15 @@ class Shipping:
             return memo  # A file with the next shipment need not have any later date.
         return replace(memo, seen_us=max(memo.seen_us, booked_us))
 
-    def _is_subtracted(self, row: ImportRow) -> bool:
-        return is_subtracted_in_shop(self._statuses.judge(row))
-
     def memo_of(self, order: FileOrder, reserved: WaitingOrder | None) -> WaitingMemo:
         """Return the memo of an order that this file shows as waiting."""
         rows = order.of("sold")
+        is_subtracted = any(is_subtracted_in_shop(self._statuses.judge(row)) for row in rows)
         memo = WaitingMemo(
             source=self.source,
             import_id=self._import_id,
             seen_us=self.seen_us,
-            is_subtracted_in_shop=not self._system_name and any(map(self._is_subtracted, rows)),
+            is_subtracted_in_shop=not self.system_name and is_subtracted,
             ordered_us=self.ordered_us(order),
             listed_us=self._table.dates.spans.now_us,
             file=self._table.digest[:8],
@@ -378,4 +371,4 @@ class Shipping:
 def _marketplace_of(headings: Sequence[object]) -> str:
     """Return the marketplace that an export is from, if its headings reveal it, or ""."""
     found = list(filter(words_for("fixed_etsy").matches, headings))
-    return "Etsy" if len(found) >= _ETSY_HEADINGS_MIN else ""
+    return ETSY if len(found) >= _ETSY_HEADINGS_MIN else ""

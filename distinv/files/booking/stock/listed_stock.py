@@ -9,6 +9,11 @@ from msgspec.structs import replace
 from distinv._util.messages import Message
 from distinv.api.backend import Backend
 from distinv.files.booking.report.reporting import can_report
+from distinv.files.booking.stock.for_sale_lists import (
+    SubtractedOrders,
+    check_nothing_left_since,
+    for_sale_of,
+)
 from distinv.files.booking.stock.preview import Preview
 from distinv.files.booking.stock.shortfalls import (
     ask_about_shortfalls,
@@ -16,12 +21,6 @@ from distinv.files.booking.stock.shortfalls import (
     exported_shortfalls,
 )
 from distinv.files.booking.stock.units import UnitConverter
-from distinv.files.booking.stock.woocommerce_lists import (
-    LIST_REFERENCE,
-    SubtractedOrders,
-    check_nothing_left_since,
-    is_woocommerce_list,
-)
 from distinv.files.formats.cell_formats import clean
 from distinv.files.formats.export_columns import SELLABLE_COLUMN
 from distinv.files.reading.rows.import_rows import FileKind, ImportRow, key_of
@@ -32,17 +31,14 @@ from distinv.inventory.protocol.level_key import LevelKey
 
 Rows = Callable[[], Iterable[ImportRow]]
 _COUNTED_AS_ZERO = Message("negative stock was counted as 0")
-_WAITING_ADDED = Message(
-    "the units of waiting orders were added to the figures, because WooCommerce has already "
-    "subtracted them"
-)
+_WAITING_ADDED = Message("the units of waiting orders were added to those that are for sale")
 
 
 def with_negative_stock(kind: FileKind, backend: Backend, table: Table) -> FileKind:
     """Return the kind with the rule for this file's negative figures."""
     kind = evolve(kind, can_be_short=kind.name == "set" and can_report(backend))
-    # Waiting orders may explain a negative figure of WooCommerce.
-    is_allowed = _is_answered(kind, table) or is_woocommerce_list(table.layout)
+    # Waiting orders may explain a negative figure of what is for sale.
+    is_allowed = _is_answered(kind, table) or for_sale_of(table.used_layout()) is not None
     return evolve(kind, allows_negative_stock=is_allowed)
 
 
@@ -71,44 +67,50 @@ class ListedStock:
         self._backend = backend
         self._table = table
         self._kind = kind
-        self._is_woocommerce = is_woocommerce_list(table.layout)
-        self._subtracted = SubtractedOrders(table.options)
+        layout = table.used_layout()
+        self._for_sale = for_sale_of(layout)
+        self._is_for_sale = self._for_sale is not None and layout.stock_figures is not None
+        """Without this, `_for_sale` rests only on a heading such as `Available`."""
+        self._subtracted = SubtractedOrders(table.options, self._for_sale)
+        # Figures of what is for sale already lack the goods that are owed.
+        self._shortfalls = "clear" if self._is_for_sale else table.options.shortfalls
         self._owed: dict[LevelKey, int] = {}
         """The shortfalls that are kept."""
         self.notes: dict[str, None] = {}
 
     async def load(self) -> None:
-        if self._is_woocommerce:
-            await self._subtracted.load(self._backend)
+        await self._subtracted.load(self._backend)
 
     def booked(self, row: ImportRow) -> ImportRow:
         """Return a row with the net stock that it sets. Raises InvalidRequest."""
         listed = row
-        if self._is_woocommerce:
-            row = self._with_waiting_units(row)
+        if self._for_sale:
+            row = self._with_waiting_units(row, self._for_sale.reference)
         if row.quantity < 0:
             if not _is_answered(self._kind, self._table):
                 raise self._kind.negative_stock_error(listed.quantity)
             if self._table.options.negative_stock == "zero":
                 self.notes[_COUNTED_AS_ZERO] = None
-                return replace(listed, quantity=0)  # This is no longer WooCommerce's figure.
+                return replace(listed, quantity=0)  # This is no longer the shop's figure.
             rules.check_delta(row.quantity)
         elif owed := self._owed.get(key_of(row)):
             row = replace(row, quantity=row.quantity - owed)
         return row
 
-    def _with_waiting_units(self, row: ImportRow) -> ImportRow:
+    def _with_waiting_units(self, row: ImportRow, reference: str) -> ImportRow:
         waiting = self._subtracted.units_missing_from(row)
         if waiting:
             self.notes[_WAITING_ADDED] = None
-        about = replace(row.about, reference=LIST_REFERENCE)
+        about = replace(row.about, reference=reference)
         return replace(row, quantity=row.quantity + waiting, about=about)
 
     async def before_preview(self, preview: Preview, units: UnitConverter, rows: Rows) -> None:
         """Find the shortfalls that are kept. Raises InvalidRequest for an outdated export."""
-        if self._is_woocommerce:
+        if self._is_for_sale:
             await self._backend.run_blocking(partial(self._subtracted.ask_about_shop, rows()))
             await check_nothing_left_since(self._backend, rows(), preview.included)
+        else:
+            await self._backend.run_blocking(partial(self._subtracted.ask_about_figures, rows()))
         if self._shortfalls == "keep":
             booked = await booked_shortfalls(self._backend, preview, rows)
             self._owed = booked | await self._exported_shortfalls(units, rows)
@@ -121,12 +123,6 @@ class ListedStock:
 
     async def after_booking(self, rows: Rows) -> None:
         await self._subtracted.record_as_seen(self._backend, rows())
-
-    @property
-    def _shortfalls(self) -> str | None:
-        if self._is_woocommerce:
-            return "clear"  # Its figures already lack the goods that are owed.
-        return self._table.options.shortfalls
 
     async def _exported_shortfalls(self, units: UnitConverter, rows: Rows) -> dict[LevelKey, int]:
         return await self._backend.run_blocking(

@@ -12,7 +12,7 @@ from distinv._util.messages import Message
 from distinv.errors import ConfigError
 from distinv.files.reading.rows.known_headings import matches
 from distinv.files.words import heading_of
-from distinv.layout import SkipRule
+from distinv.layout import Layout, SkipRule
 
 
 def _alternatives(text: str | None) -> Sequence[str]:
@@ -67,6 +67,16 @@ def _naming(fields: Mapping[str, str] | None) -> Naming | None:
 
 
 @frozen(kw_only=True)
+class ForSale:
+    """The rule of a stock list that shows what is for sale, and so lacks the orders that wait."""
+
+    reference: str
+    """The reference of the list's figures, by which a later import of orders finds them."""
+    orders: str | None
+    """The name of the format of those orders. It is "" for unknown formats, and None for all."""
+
+
+@frozen(kw_only=True)
 class System:
     """The export format of one shop system. Its texts are normalized with `heading_of`."""
 
@@ -105,6 +115,8 @@ class System:
     removal: RemovalRule | None = field(default=None, converter=_removal_rule)
     naming: Naming | None = field(default=None, converter=_naming)
     """Without this, the role `name` has the name of a row that lacks a SKU."""
+    for_sale: ForSale | None = None
+    """Without this, a stock list shows the shelf."""
     web_shop: Literal["Shopify", "WooCommerce"] | None = None
     """The web shop that also imports stock in this format."""
     untracked: str | None = None
@@ -210,7 +222,20 @@ def systems() -> Sequence[System]:
         )
         raise ConfigError(problem) from None
     data = tomllib.loads(text)
-    return [
-        System(**fields | {"naming": data["naming"].get(fields.get("naming"))})
-        for fields in data["system"]
-    ]
+    for fields in data["system"]:
+        fields["naming"] = data["naming"].get(fields.get("naming"))
+        if "for_sale" in fields:
+            fields["for_sale"] = ForSale(**data["for_sale"][fields["for_sale"]])
+    return [System(**fields) for fields in data["system"]]
+
+
+def known_for_sale(layout: Layout) -> ForSale | None:
+    """Return the rule of a known export of what is for sale, unless another column is read."""
+    headings = set(map(heading_of, layout.columns))
+    figures = [heading_of(label) for label in layout.stock_headings]
+    for system in systems():
+        if figures and system.for_sale and system.has_markers_in(headings):
+            has_locations = system.rest_are_locations and system.wrote(headings)
+            if has_locations or figures[0] in system.columns.get("on_hand", ()):
+                return system.for_sale
+    return None

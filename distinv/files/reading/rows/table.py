@@ -23,6 +23,7 @@ from distinv.files.reading.rows.name_parts import full_name
 from distinv.files.reading.rows.options import with_answers, with_origins
 from distinv.files.reading.rows.row_reader import Row, RowReader
 from distinv.files.reading.rows.skip_rules import SkipRules, TestedLine
+from distinv.files.reading.rows.systems import known_for_sale
 from distinv.files.role_names import role_name
 from distinv.files.words import heading_of
 from distinv.import_options import ImportOptions
@@ -131,6 +132,9 @@ class Table:
         decimal: Any = self.number_format.decimal or self.layout.decimal
         layout = evolve(self.layout, **self.options.answers(), statuses=statuses, times=self.times)
         layout = evolve(layout, decimal=decimal, in_units=in_units)
+        if not layout.stock_figures or layout.is_guess("stock_figures"):
+            layout = evolve(layout, stock_figures="for-sale" if known_for_sale(layout) else None)
+        layout = evolve(layout, stock_figures=self.options.stock_figures or layout.stock_figures)
         if self.number_format.prices_mislead:  # They must not cast doubt on later files.
             layout = evolve(layout, prices=())
         return layout

@@ -1,7 +1,7 @@
-"""Read WooCommerce's stock export as a stock list, although it lacks the orders that wait.
+"""Read a list of what is for sale as a stock list, although it lacks the orders that wait.
 
-WooCommerce subtracts an order when it is paid, and distinv when its goods leave. If WooCommerce
-shows 7 mugs and 3 wait, the shelf has 10. A list therefore gets the units of the waiting orders.
+A web shop subtracts an order when it is placed or paid, and distinv when its goods leave. If the
+shop offers 7 mugs and 3 wait, the shelf has 10. A list therefore gets the units of waiting orders.
 For orders that are imported after the list, see `orders.ordered_before_list`.
 """
 
@@ -20,64 +20,73 @@ from distinv.api.history.latest import latest_entries
 from distinv.errors import InvalidRequest, ReservationClosed
 from distinv.files.booking.history.backorders import WaitingOrder, waiting_orders
 from distinv.files.booking.history.booked_rows import rows_in
+from distinv.files.formats.export_columns import TIME_COLUMN
 from distinv.files.questions import answer, asking
 from distinv.files.reading.rows.import_rows import LEFT, ImportRow, key_of
 from distinv.files.reading.rows.spans import OPEN
-from distinv.files.reading.rows.systems import systems
-from distinv.files.words import heading_of
+from distinv.files.reading.rows.systems import ForSale, known_for_sale
+from distinv.files.words import words_for
 from distinv.import_options import ImportOptions
 from distinv.inventory.protocol.commands import Metadata, SetMemo
 from distinv.inventory.protocol.level_key import LevelKey
 from distinv.layout import Layout
 from distinv.model import Question
 
-LIST_REFERENCE = "woocommerce-stock"
-"""The reference of such a list's figures, by which a later import of orders finds them."""
+ANY_LIST = ForSale(reference="stock-for-sale", orders=None)
+"""The rule of a list that is no known export."""
 _MEMOS_PER_COMMAND = 100
 
 
-def is_woocommerce_list(layout: Layout) -> bool:
-    """Return whether a stock list is WooCommerce's export, and is read from its own figures."""
-    if layout.kind != "set":
-        return False
-    (system,) = [each for each in systems() if each.web_shop == "WooCommerce"]
-    if not system.has_markers_in(set(map(heading_of, layout.columns))):
-        return False
-    figures = [label for label, role in layout.columns.items() if role == "on_hand"]
-    return bool(figures) and heading_of(figures[0]) in system.columns["on_hand"]
+def for_sale_of(layout: Layout) -> ForSale | None:
+    """Return the rule of a list that may show what is for sale. Pass its `used_layout`."""
+    if layout.stock_figures == "shelf" or TIME_COLUMN in layout.columns:
+        return None  # distinv's own export shows the shelf, whatever was saved for other lists.
+    if layout.stock_figures and layout.kind == "set":
+        return known_for_sale(layout) or ANY_LIST
+    may_be_for_sale = any(map(words_for("topic_for_sale").occurs_in, layout.stock_headings))
+    return ANY_LIST if may_be_for_sale else None
 
 
 class SubtractedOrders:
-    """The waiting orders that WooCommerce has taken off its figures."""
+    """The waiting orders that a shop has taken off its figures."""
 
-    def __init__(self, options: ImportOptions) -> None:
+    def __init__(self, options: ImportOptions, for_sale: ForSale | None) -> None:
+        self._for_sale = for_sale
         is_named = options.source is not None or options.reference_prefix is not None
-        self._shop = _shop_of(options.order_prefix) if is_named else None
+        self._shop = options.order_prefix.removesuffix("/") if is_named else None
         """The source whose list this is, or None if the user has not said."""
         self._orders: defaultdict[LevelKey, list[WaitingOrder]] = defaultdict(list)
 
     async def load(self, backend: Backend) -> None:
-        if backend.is_partitioned:
-            return  # No order waits there.
+        for_sale = self._for_sale
+        if for_sale is None or backend.is_partitioned:  # No order waits on partitions.
+            return
         for order in await waiting_orders(backend):
-            if order.memo.is_subtracted_in_shop and self._shop in (
-                None,
-                _shop_of(order.memo.source),
-            ):
+            if order.memo.is_missing_from(for_sale) and self._shop in (None, order.memo.shop):
                 for level in order.units:
                     self._orders[level].append(order)
+
+    def ask_about_figures(self, rows: Iterable[ImportRow]) -> None:
+        """Raise AnswerNeeded if orders wait for the items of a list that may lack them."""
+        if not self._orders or not any(map(self._missing_from, rows)):
+            return
+        text = Message("orders wait for some of these items, and the figures may lack their units")
+        for_sale = Message("add those units, because the list shows what is for sale")
+        shelf = Message("add nothing, because the list shows everything on the shelf")
+        answers = answer(for_sale, stock_figures="for-sale"), answer(shelf, stock_figures="shelf")
+        raise asking(Question("stock_figures", "", text, answers))
 
     def ask_about_shop(self, rows: Iterable[ImportRow]) -> None:
         """Raise AnswerNeeded if some of the orders may be those of another shop."""
         if self._shop is not None or not self._orders:
             return
-        shops = {_shop_of(order.memo.source) for row in rows for order in self._missing_from(row)}
+        shops = {order.memo.shop for row in rows for order in self._missing_from(row)}
         named = sorted(shops - {""})
         if not named:
             return
         text = Message(
-            "WooCommerce's figures lack the waiting orders of its own shop, so the stock depends "
-            "on which shop this list is from"
+            "these figures lack the waiting orders of their own shop, so the stock depends on "
+            "which shop this list is from"
         )
         answers = [
             answer(Message("add the waiting orders of {source!r}", source=shop), source=shop)
@@ -105,17 +114,12 @@ class SubtractedOrders:
         """Return the time of the latest figure that has got an order's units, by reference."""
         times_us: dict[str, int] = {}
         for row in rows:
-            if row.about.reference != LIST_REFERENCE:
+            if not self._for_sale or row.about.reference != self._for_sale.reference:
                 continue  # The figure was counted as 0.
             listed_us = row.about.occurred_at_us or now_us
             for order in self._missing_from(row):
                 times_us[order.reference] = max(times_us.get(order.reference, 0), listed_us)
         return times_us
-
-
-def _shop_of(order_prefix: str) -> str:
-    """Return the name of the source whose order references begin like this."""
-    return order_prefix.removesuffix("/")
 
 
 async def record_as_listed(backend: Backend, times_us: Mapping[str, int]) -> None:
@@ -172,7 +176,7 @@ async def check_nothing_left_since(
             raise InvalidRequest(
                 Message(
                     "imported orders of {sku!r} have left since the time of this list, and "
-                    "WooCommerce may already have subtracted them; export the products again",
+                    "the shop may already have subtracted them; export the products again",
                     sku=level[0],
                 )
             )
