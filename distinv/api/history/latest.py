@@ -75,6 +75,11 @@ async def brief_entries_since(cluster: Backend, since_us: int, **filters: Any) -
         return await _latest_rows(cluster, since_us, **filters)
 
 
+async def brief_entries_of(cluster: Backend, seq: int) -> list[BriefEntry]:
+    """Return the entries of one command, last first."""
+    return await _latest_rows(cluster, 0, since=seq, until=seq)
+
+
 def full_entries(entries: Sequence[BriefEntry]) -> list[LedgerEntry]:
     return list(ledger_entries_of(entries, ()))
 

@@ -8,6 +8,8 @@ from support.files.deliveries import DAY_US, NOTE, PLAIN, DeliveryShop
 from support.files.order_imports import WEEKS_US
 
 from distinv import AnswerNeeded, ImportRejected, InvalidRequest, Line, NotFound
+from distinv.files.booking.documents import deliveries
+from distinv.files.booking.history.booked_rows import rows_in
 from distinv.files.booking.history.marks import read_mark
 from distinv.files.booking.jobs import batching
 from distinv.model import datetime_of
@@ -189,6 +191,35 @@ def test_answer_for_all_documents_does_not_settle_a_guess(shop, answer_for_all):
     shop.deliver(PLAIN, "A,1 B,2")
     with pytest.raises(AnswerNeeded, match=r"may be a correction of 'note\.csv'"):
         shop.deliver(PLAIN, "A,3 B,4", repeated_file=answer_for_all)
+
+
+def test_wrong_number_is_found_in_a_file_of_several_notes(shop):
+    shop.deliver(NOTE, "7,A,120 8,B,6")
+    shop.answer(NOTE, "7,A,120 9,B,5", "book the difference")
+    assert shop.received() == [120, 5, 0]
+
+
+@pytest.mark.parametrize(
+    ("headings", "number", "is_replaced"),
+    [(PLAIN, "", False), (PLAIN, "", True), (NOTE, "7,", False)],
+)
+def test_small_note_does_not_load_a_large_one(shop, monkeypatch, headings, number, is_replaced):
+    def large(quantity):
+        return " ".join(f"{number}{sku},{quantity}" for sku in "ABCDEFG")
+
+    async def recording(backend, entries):
+        loaded.extend(entries)
+        return await rows_in(backend, entries)
+
+    for sku in "DEFG":
+        shop.put_item(sku)
+    first = shop.deliver(headings, large(10))
+    if is_replaced:
+        shop.deliver(headings, large(4), replaces=first.import_id)
+    loaded = []
+    monkeypatch.setattr(deliveries, "rows_in", recording)
+    assert shop.deliver(NOTE, "8,A,3").applied
+    assert loaded == []
 
 
 def test_correction_is_found_behind_many_sales(shop):

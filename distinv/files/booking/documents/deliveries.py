@@ -251,18 +251,21 @@ class Deliveries:
         fresh_us = self._now_us - FRESH_US
         versions = {new.version for new in unnumbered}
         searches: dict[object, dict[str, Any]] = {each: {"reference": each} for each in numbers}
+        fresh_seqs = set()
         for entry in samples:
             mark = read_mark(entry.note or "")
             if mark.document.version in versions:
                 since_us = min(since_us, time_us_of(entry.at))
             if not mark.import_id or time_us_of(entry.at) < since_us:
                 continue
-            is_fresh = time_us_of(entry.at) >= fresh_us and not backend.is_partitioned
-            if is_fresh or not entry.reference:  # Release 1.1 gave unnumbered rows no reference.
+            if not entry.reference:  # Release 1.1 gave unnumbered rows no reference.
                 searches[entry.seq] = {"since": entry.seq, "until": entry.seq}
-            # A note may have lost its number, or had a wrong one.
-            if (is_fresh or unnumbered) and entry.reference not in (None, "", UNNUMBERED):
+            elif unnumbered and entry.reference != UNNUMBERED:  # A note may have lost its number.
                 searches[entry.reference] = {"reference": entry.reference}
+            is_searched = entry.reference in searches or entry.reference == UNNUMBERED
+            has_other_notes = not is_searched or mark.document.file.documents != 1
+            if has_other_notes and time_us_of(entry.at) >= fresh_us:
+                fresh_seqs.add(entry.seq)
         entries = await entries_of(backend, searches.values())
         origins = [read_mark(entry.note or "").document.origin for entry in entries]
         screen = Screen(
@@ -273,6 +276,10 @@ class Deliveries:
             fresh_us=fresh_us,
             import_ids={self._part_of, *origins, *[each.import_id for each in attempts]},
         )
+        if not backend.is_partitioned:  # Each partition has its own seqs.
+            others = await screen.numbers_in(backend, sorted(fresh_seqs), entries)
+            filters = [{"reference": each} for each in others if each not in searches]
+            entries += await entries_of(backend, filters)
         recent: list[BriefEntry] = []
         for cluster in dict.fromkeys(map(backend.cluster_of, self._skus)):
             recent += await brief_entries_since(cluster, since_us, reference=UNNUMBERED)

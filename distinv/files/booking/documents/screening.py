@@ -1,4 +1,4 @@
-"""Set aside the unnumbered deliveries that no rule can match with a file.
+"""Set aside the booked deliveries that no rule can match with a file.
 
 Every delivery is compared with all of the last two weeks, and hardly ever resembles one. Proving
 their senders and building their documents would take longer than the rest of a small import.
@@ -6,17 +6,18 @@ their senders and building their documents would take longer than the rest of a 
 
 from collections import defaultdict
 from collections.abc import Collection, Sequence
-from functools import partial
+from functools import cached_property, partial
 from itertools import groupby
 
 from attrs import frozen
 
 from distinv.api.backend import Backend
-from distinv.api.history.latest import BriefEntry, full_entries
+from distinv.api.history.latest import BriefEntry, brief_entries_of, full_entries
+from distinv.api.history.names import UNDO_REFERENCE
 from distinv.files.booking.documents.document import Document, Totals, added_up
 from distinv.files.booking.documents.rules import repeats_half
 from distinv.files.booking.history.booked_rows import undone_among
-from distinv.files.booking.history.marks import imported_kind, read_mark
+from distinv.files.booking.history.marks import UNNUMBERED, imported_kind, read_mark
 from distinv.inventory.protocol.kits import Kits
 from distinv.model import LedgerEntry
 
@@ -36,6 +37,8 @@ class Screen:
 
     async def entries_in(self, backend: Backend, rows: Sequence[BriefEntry]) -> list[LedgerEntry]:
         """Return the reversals, and the whole of each import that may matter."""
+        # The entries of an undo are read later, and only if its import matters.
+        rows = [row for row in rows if not row.reference.startswith(UNDO_REFERENCE)]
         kept, overlapping = await backend.run_blocking(partial(self._sort, rows))
         # What a reversal or an undo has left of an import may resemble the file.
         if any(row.kind == "reverse" for row in rows):
@@ -44,17 +47,42 @@ class Screen:
             kept |= await undone_among(backend, overlapping - kept)
         return await backend.run_blocking(partial(_entries_of, rows, kept))
 
+    async def numbers_in(
+        self, backend: Backend, seqs: Sequence[int], found: Sequence[LedgerEntry]
+    ) -> list[str]:
+        """Return the numbers of the notes in some fresh batches that the file may correct.
+
+        Their import has some of the entries that were `found`, or else half of its rows recur.
+        """
+        by_import: defaultdict[str, list[BriefEntry]] = defaultdict(list)
+        for batch in await backend.run_each(brief_entries_of, seqs):
+            by_import[read_mark(batch[0].note).import_id if batch else ""] += batch
+        known = {read_mark(entry.note or "").import_id for entry in found}
+        numbers: set[str] = set()
+        for import_id, rows in by_import.items():
+            totals = self._totals_of(rows)
+            if import_id in known or (totals and repeats_half(self._totals.items(), totals)):
+                numbers.update(row.reference for row in rows)
+        return sorted(numbers - {"", UNNUMBERED})
+
+    @cached_property
+    def _totals(self) -> Totals:
+        return added_up(change for new in self.documents for change in new.totals.items())
+
     def _sort(self, rows: Sequence[BriefEntry]) -> tuple[set[str], set[str]]:
         """Return the ids of the imports that may matter, and of those with a level of the file."""
         kept = set(self.import_ids)
+        replaced = set()
         by_document: defaultdict[tuple[str, str], list[BriefEntry]] = defaultdict(list)
         for note, alike in groupby(rows, lambda row: row.note):
             mark = read_mark(note)
             if mark.document.origin:
                 kept |= {mark.import_id, mark.document.origin}
+            replaced.add(mark.document.file.replaces)
             by_document[mark.import_id, mark.document.key] += alike
         changes = {change for new in self.documents for change in new.totals.items()}
-        slots = {slot for slot, _ in changes}
+        slots = {slot for new in self.documents for slot, _ in new.rows}
+        quantities = sorted(self._totals.values())
         overlapping = set()
         days = {new.day for new in self.documents if new.day}
         for (import_id, day), booked in by_document.items():
@@ -62,9 +90,12 @@ class Screen:
             has_kits = any(row.sku in self.kits for row in booked)
             is_overlapping = not slots.isdisjoint(totals)
             may_resemble = is_overlapping and (len(totals) == 1 or repeats_half(changes, totals))
-            if has_kits or may_resemble or day in days or booked[0].time_us >= self.fresh_us:
+            is_near = day in days or booked[0].time_us >= self.fresh_us
+            shares_half = is_overlapping and 2 * len(totals.keys() & slots) >= len(totals)
+            may_be_corrected = is_near and (shares_half or sorted(totals.values()) == quantities)
+            if has_kits or may_resemble or may_be_corrected:
                 kept.add(import_id)
-            elif is_overlapping:
+            elif is_overlapping and import_id not in replaced:  # Nothing is left of those.
                 overlapping.add(import_id)
         return kept, overlapping
 
