@@ -6,6 +6,8 @@ from support.overwrites import send_overwrite
 from support.undoing import results, undo
 
 from distinv import AnswerNeeded, Line
+from distinv.api.backend import backend_of
+from distinv.credentials import make_claims
 
 FIVE = "sku,quantity MUG,5"
 ROWS = [("receive", FIVE, 25), ("adjust", FIVE, 25), ("adjust", "sku,quantity MUG,-5", 15)]
@@ -63,6 +65,19 @@ def test_undo_import_of_rebooked_rows_needs_no_stock(shop, kind, rows, sold):
     report = shop.undo_as_previewed(imported)
     assert (report.remaining, report.notes) == ((), ())
     assert (shop.mugs, shop.level("MUG").shortfall) == (0, sold - 25)
+
+
+def test_till_undoes_all_orders_but_those_that_a_count_included(shop):
+    shop.put_item("JUG")
+    shop.receive({"JUG": 3}, occurred_at=hour(-72))
+    imported = shop.at(15).load("orders", f"{SALES} 17,JUG,2,2026-03-02")
+    shop.count_at_noon(15)
+    backend_of(shop).claims = make_claims("kim", "till")
+    (left,) = shop.undo_as_previewed(imported).remaining
+    assert (left.sku, shop.mugs, shop.level("JUG").on_hand) == ("MUG", 15, 3)
+    assert "the right 'count'" in left.reason
+    backend_of(shop).claims = None
+    assert (shop.undo_as_previewed(imported).remaining, shop.mugs) == ((), 15)
 
 
 def test_undo_import_cancels_only_the_units_that_were_not_returned(shop):

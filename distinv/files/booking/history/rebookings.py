@@ -89,6 +89,10 @@ class Rebookings:
         self._cancellations: dict[int, _Cancellation] = {}
         """The cancellations by their own seq. The reversal of one has the opposite units."""
 
+    def levels(self) -> list[LevelKey]:
+        """Return the levels with a rebooking that has not been cancelled."""
+        return [level for (_, level), rebooked in self._rebooked.items() if any(rebooked.values())]
+
     def watch(self, command: PastCommand) -> None:
         """Remember the rows of a command that may be corrected."""
         for effect in command.operations:

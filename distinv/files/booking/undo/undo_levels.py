@@ -53,6 +53,10 @@ class LevelUndo:
         self._lines_max = LIMITS.lines_per_command
         self._blocked: dict[LevelKey, str] = {}
         """The error for each level that the inventory would not reverse."""
+        if backend.claims is not None and not backend.claims.may("count"):
+            # Only adjustments cancel a rebooking. The right `sell` can still undo the other sales.
+            text = Message("a count has included it; repeat the undo with the right 'count'")
+            self._blocked = dict.fromkeys(run.rebookings.levels(), text)
         self._obstacles: dict[LevelKey, str | int] = {}
         """Why a level could not be undone in full: a reason, or the number of reserved units."""
 
