@@ -86,6 +86,8 @@ class Screen:
         overlapping = set()
         days = {new.day for new in self.documents if new.day}
         for (import_id, day), booked in by_document.items():
+            if import_id in replaced:  # Nothing is left of it.
+                continue
             totals = self._totals_of(booked)
             has_kits = any(row.sku in self.kits for row in booked)
             is_overlapping = not slots.isdisjoint(totals)
@@ -95,7 +97,7 @@ class Screen:
             may_be_corrected = is_near and (shares_half or sorted(totals.values()) == quantities)
             if has_kits or may_resemble or may_be_corrected:
                 kept.add(import_id)
-            elif is_overlapping and import_id not in replaced:  # Nothing is left of those.
+            elif is_overlapping:
                 overlapping.add(import_id)
         return kept, overlapping
 
