@@ -44,8 +44,6 @@ _PLANS_MAX = 100
 """Number of changed orders to preview before yielding to other tasks."""
 _WAVE_ORDERS_MAX = 4 * WINDOW
 """Maximum number of changed orders that are planned from one look at the ledger."""
-_CANCELLATIONS_MAX = 100
-"""Maximum number of cancelled orders that one command records."""
 RECORDS_CANCELLATIONS = Message(
     "cancelled orders get a ledger entry of 0 units, so that an older export does not sell them"
 )
@@ -453,7 +451,7 @@ class OrderBooking:
         """
         backend = self._backend
         spare = await self._any_level()
-        for orders in batched(self._cancelled, _CANCELLATIONS_MAX):
+        for orders in batched(self._cancelled, backend.window()):
             levels = {order.reference: self._job.level_of(order) or spare for order in orders}
             rows = await backend.query(query_builders.level_rows(sorted(set(levels.values()))))
             # The query also returns a row for a level that was never used, with the version 0.
@@ -463,8 +461,7 @@ class OrderBooking:
                 is_forbidden = bool(allowed) and level[1] not in allowed
                 if level not in existing or is_forbidden:
                     levels[reference] = spare
-            call = self._job.commands.cancelling(levels)
-            await self._sender.record(call)
+            await self._sender.record_cancellations(orders, levels)
 
     async def _record_unlisted(self) -> None:
         """Book an entry of 0 units for each order that has only unlisted items."""

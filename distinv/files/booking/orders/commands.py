@@ -206,16 +206,10 @@ class OrderCommands:
         occurred = back.moved_us or about.occurred
         return Metadata(reason, order.reference, mark.note(about.note), occurred)
 
-    def cancelling(self, levels: Mapping[str, LevelKey]) -> Call[Accepted]:
-        """Build the command that records unsold orders as cancelled, with ledger entries of 0.
-
-        `levels` has the level for each order's entry.
-        """
-        operations: list[Operation] = []
+    def cancelling(self, reference: str, level: LevelKey, key: str) -> Call[Accepted]:
+        """Build the command that records an unsold order as cancelled, with an entry of 0 units."""
         note = ImportMark(self.import_id, is_cancellation=True).note()
-        for reference, level in levels.items():
-            operations.append(_empty_entry(level, Metadata(CORRECTION, reference, note)))
-        return calls.together(operations, order_key("", [self.import_id, *levels]))
+        return calls.together([_empty_entry(level, Metadata(CORRECTION, reference, note))], key)
 
     def recording(self, marks: Mapping[str, ImportMark], level: LevelKey) -> Call[Accepted]:
         """Build the command that books an entry of 0 units with the mark of each order."""

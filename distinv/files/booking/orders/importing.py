@@ -619,6 +619,14 @@ class OrderImport(Import):
             else:
                 self.tally.replayed += 1  # The ledger already had this line.
 
+    def unsettle(self, order: FileOrder) -> None:
+        """Take the lines of a settled order out of the tally, because it is planned again."""
+        for line in order.lines:
+            if line in order.applied:
+                self.tally.applied -= 1
+            elif self.tally.ignored.pop(line, None) is None:
+                self.tally.replayed -= 1
+
     def count_reserving(self, plan: OrderPlan) -> None:
         """Add an applied change of a backorder to the report."""
         if plan.reserving:

@@ -95,6 +95,8 @@ class BookedOrders:
         """The imports that have recorded an unsold order as cancelled, by reference."""
         self._cancelled_us: dict[str, int] = {}
         """The time of each order's latest such record."""
+        self._cancelled_seqs: dict[str, int] = {}
+        """The seq of that record, even if it has been undone."""
         self._unlisted_marks: dict[str, set[ImportMark]] = {}
         """The records of orders that had only unlisted items, by reference."""
         self._spellings = NumberSpellings()
@@ -292,6 +294,7 @@ class BookedOrders:
         elif mark.is_cancellation:
             self._cancellations.setdefault(reference, set()).add(mark.import_id)
             self._cancelled_us[reference] = time_us_of(entry.at)
+            self._cancelled_seqs[reference] = entry.seq
         elif mark.unlisted:
             self._unlisted_marks.setdefault(reference, set()).add(mark)
 
@@ -446,11 +449,13 @@ class BookedOrders:
         return occurred_us <= self._begins_us
 
     def next_key(self, reference: str) -> str:
-        """Return the key for an order's next command. Each movement or undo changes the key."""
-        reserved = self.reservations.state_of(reference)
+        """Return the key for an order's next command. Each command or undo changes the key."""
+        state = self.reservations.state_of(reference)
+        if reference in self._cancelled_seqs:
+            state.append(("cancelled", self._cancelled_seqs[reference]))
         movements = self._entries.get(reference)
         if not movements:
-            return order_key(reference, reserved)
+            return order_key(reference, state)
         # With partitions, a seq alone does not identify a command.
         stamps = sorted({(movement.seq, movement.time_us) for movement in movements})
         seqs = {movement.seq for movement in movements}
@@ -460,7 +465,7 @@ class BookedOrders:
             for reversal in self._chains.reversals.get(seq, ()):
                 if reversal.kind == "undo":
                     undo_seqs.append(reversal.seq)
-        return order_key(reference, [*stamps, *sorted(undo_seqs), *reserved])
+        return order_key(reference, [*stamps, *sorted(undo_seqs), *state])
 
     def balance(self, reference: str) -> OrderBalance:
         """Compute an order's balance from what has been loaded. The caller may change it."""

@@ -3,10 +3,11 @@
 Each command is planned from the ledger entries of its order, and its idempotency key is derived
 from those entries. An import can therefore be repeated, resumed or overlapped by another at any
 time: a command whose plan is outdated finds its key used, and the order is planned again.
+The record of a cancellation is such a command too, so it cannot overlook a concurrent sale.
 """
 
 from collections import deque
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from itertools import chain
 from typing import Any
@@ -49,11 +50,13 @@ from distinv.files.booking.orders.restocking import Restocking
 from distinv.files.booking.orders.waves import references_of
 from distinv.files.booking.stock.preview import sum_by_level
 from distinv.files.reading.rows.import_rows import ImportRow
+from distinv.inventory.protocol.level_key import LevelKey
 from distinv.inventory.protocol.outcomes import Accepted
 
 REJECTIONS = (Rejected, NotFound, InvalidRequest, PermissionDenied, VersionMismatch)
 _OUTDATED = (IdempotencyKeyReused, ReservationClosed, StaleVersion)
 """The errors of a command whose order another import or a person has changed meanwhile."""
+_KEEPS_CHANGING = Message("this order keeps changing in the ledger; import it again")
 _ROWS_IN_FLIGHT_MAX = 1_000
 """Large orders get a smaller window, because other clients' commands wait behind them."""
 _ORDERS_AT_ONCE = 25
@@ -161,6 +164,39 @@ class OrderSender:
         """Send a command that belongs to no line of the file."""
         await self._outcome(call, await self._backend.begin(call, None), sold)
 
+    async def record_cancellations(
+        self, orders: Sequence[FileOrder], levels: Mapping[str, LevelKey]
+    ) -> None:
+        """Record settled orders as cancelled, each with an entry of 0 units at its level."""
+        for _ in range(ATTEMPTS_MAX):
+            references = [order.reference for order in orders]
+            calls = [
+                self._job.commands.cancelling(each, levels[each], self._ledger.next_key(each))
+                for each in references
+            ]
+            handles = await self._backend.begin_each(calls)
+            outdated = []
+            for order, call, begun in zip(orders, calls, handles, strict=True):
+                try:
+                    await self._outcome(call, begun, ())
+                except IdempotencyKeyReused:
+                    outdated.append(order)
+            orders = [order for order in outdated if await self._cancel_again(order)]
+            if not orders:
+                return
+        raise InvalidRequest(_KEEPS_CHANGING)
+
+    async def _cancel_again(self, order: FileOrder) -> bool:
+        """Take back what another import has booked. Return whether a record is still needed."""
+        job = self._job
+        self._ledger.reservations.watch(order.reference)
+        await self.refresh([order])
+        self._planner.fill_in(order)
+        job.unsettle(order)
+        await self.book([order], skip=True)
+        is_accepted = job.tally.rejected.keys().isdisjoint(order.lines)
+        return is_accepted and self._planner.is_unrecorded_cancellation(order)
+
     async def _complete(self, sale: _InFlight) -> None:
         """Wait for the sale of an order that the ledger did not have."""
         order = sale.order
@@ -189,9 +225,8 @@ class OrderSender:
             if not orders:
                 return
             skip = True  # A rejection must not leave other orders half booked.
-        text = Message("this order keeps changing in the ledger; import it again")
         for order in orders:
-            self._reject(order, OrderPlan(), InvalidRequest(text))
+            self._reject(order, OrderPlan(), InvalidRequest(_KEEPS_CHANGING))
 
     async def _send_next_commands(
         self, orders: Sequence[FileOrder], *, skip: bool
