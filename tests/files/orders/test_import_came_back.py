@@ -130,11 +130,11 @@ def test_each_item_that_may_be_put_back_has_its_own_answer(shop, load, status):
     shop.put_item("CUP")
     shop.receive({"CUP": 5}, occurred_at=hour(0))
     load(COMPLETED, f"{ORDER},CUP,1,,completed")
-    shop.at(11).receive({"MUG": 3, "CUP": 10})
+    shop.at(11).receive({"MUG": 3, "CUP": 1})
     shop.at(12)
     lines = f"{ORDER},MUG,3,,{status}", f"{ORDER},CUP,1,,{status}"
     load(*lines, answers=["stock lacks them", "stock has them"])
-    assert (shop.mugs, shop.level("CUP").on_hand) == (20, 15)
+    assert (shop.mugs, shop.level("CUP").on_hand) == (20, 6)
 
 
 @pytest.mark.parametrize("minute", ["00", "30"])
@@ -295,3 +295,44 @@ def test_waiting_order_that_is_next_seen_as_returned(shop, tmp_path, counted, la
     shop.at(10).count_mugs(counted)
     answer_all(shop.at(12), write_lines(tmp_path, headings, "1,MUG,3,returned"), *labels)
     assert (shop.mugs, shop.available("MUG")) == (20, 20)
+
+
+@pytest.mark.parametrize(("truth", "mugs"), [("not back", 16), ("as returned", 19)])
+def test_new_order_that_is_shipped_and_cancelled_cannot_be_skipped(shop, tmp_path, truth, mugs):
+    lines = f"#1,fulfilled,{hour(7)},{hour(8)},3,MUG", f"#2,fulfilled,{hour(7)},,1,MUG"
+    path = write_lines(tmp_path, SHOPIFY, *lines)
+    with pytest.raises(AnswerNeeded, match="after it was shipped"):
+        shop.import_file(path, kind="orders", on_error="skip")
+    assert shop.mugs == 20
+    answer_all(shop, path, truth)
+    assert shop.mugs == mugs
+
+
+@pytest.mark.parametrize(
+    ("received", "answers", "mugs"),
+    [(5, [], 25), (4, ["stock has them"] * 2, 20), (1, ["stock lacks them"] * 2, 21)],
+)
+def test_voided_sales_ask_only_about_a_receipt_of_at_most_their_units(
+    shop, tmp_path, received, answers, mugs
+):
+    headings = "reference,sku,quantity,status"
+    answer_all(shop, write_lines(tmp_path, headings, "1,MUG,3,sold", "2,MUG,1,sold"))
+    shop.at(11).receive({"MUG": received})
+    path = write_lines(tmp_path, headings, "1,MUG,3,voided", "2,MUG,1,voided")
+    questions = report_of(shop.at(12).import_file, path, kind="orders").questions
+    options = {}
+    for question, words in zip(questions, answers, strict=True):
+        (chosen,) = [each for each in question.answers if words in each.label]
+        options = chosen.added_to(options)
+    shop.import_file(path, kind="orders", **options)
+    assert shop.mugs == mugs
+
+
+@pytest.mark.parametrize("note", ["", "pallet 2"])
+def test_voided_sale_does_not_ask_about_an_imported_delivery(shop, load, tmp_path, note):
+    load(COMPLETED)
+    path = write_lines(tmp_path, "sku,quantity,note", f"MUG,2,{note}")
+    shop.at(11).import_file(path, kind="receive")
+    shop.at(12)
+    load(f"{ORDER},MUG,3,,voided")
+    assert shop.mugs == 22

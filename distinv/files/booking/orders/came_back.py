@@ -27,7 +27,7 @@ from distinv.files.booking.orders.order import PLANNED_SEQ, FileOrder, OrderPlan
 from distinv.files.booking.orders.restocking import Restocking
 from distinv.files.booking.orders.shipping import Shipping
 from distinv.files.booking.orders.statuses import OrderStatuses
-from distinv.files.questions import answer
+from distinv.files.questions import answer, asking
 from distinv.files.reading.rows.departures import LISTED, RETURNS_ARE_LISTED
 from distinv.files.reading.rows.import_rows import ImportRow, key_of
 from distinv.files.reading.rows.spans import OPEN
@@ -40,6 +40,7 @@ _YES = "yes"
 _NO = "no"
 _BOOKED = "booked"
 """The values of the option `came_back`."""
+_PARCEL_QUESTION = "came_back"
 _FEW_ITEMS = 20
 """For more items, one pass through the ledger is faster than a search for each."""
 
@@ -52,6 +53,7 @@ class _Addition(NamedTuple):
     units: int
     is_return: bool
     """Whether the entry's reason says that the goods were returned."""
+    kind: str
 
 
 class CameBack:
@@ -76,9 +78,14 @@ class CameBack:
         self._additions: dict[str, list[_Addition]] = {}
         """The additions of each SKU at any location, newest first."""
         self._overwritten_us: dict[LevelKey, int] = {}
+        self._voided_units: Counter[str] = Counter()
 
     async def load(self, planned: Sequence[tuple[FileOrder, OrderPlan]]) -> None:
         """Find what may have put goods back since the sales that these plans take back."""
+        # Skipping a parcel whose sale is not booked would count its goods as back.
+        questions = [plan.question for _, plan in planned if plan.sale and plan.question]
+        if parcels := [question for question in questions if question.kind == _PARCEL_QUESTION]:
+            raise asking(*parcels)
         since_us: dict[str, int] = {}
         removed_us: dict[LevelKey, int] = {}
         for order, plan in planned:
@@ -91,6 +98,8 @@ class CameBack:
                 if self._restocking.is_removal(order, back):
                     level = back.sku, back.sold_at
                     removed_us[level] = min(sold_us, removed_us.get(level, OPEN))
+                elif order.is_void(back):
+                    self._voided_units[back.sku] += back.quantity
             for sku, sold_us in sales:
                 if sold_us < since_us.get(sku, OPEN):
                     since_us[sku] = sold_us
@@ -98,7 +107,7 @@ class CameBack:
         for entry in filter(self._is_added_by_hand, entries):
             time_us = time_us_of(entry.occurred_at or entry.at)
             is_return = meaning_of(entry.reason) == RETURNED
-            addition = _Addition(entry.seq, time_us, entry.delta, is_return)
+            addition = _Addition(entry.seq, time_us, entry.delta, is_return, entry.kind)
             self._additions.setdefault(entry.sku, []).append(addition)
         if removed_us:
             self._overwritten_us = await overwrite_times(self._backend, removed_us)
@@ -210,7 +219,11 @@ class CameBack:
     ) -> Message | None:
         shown = self._table.dates.spans.shown
         sold_us = self._sold_us(plan, back)
+        is_voided = order.is_void(back) and not self._restocking.is_removal(order, back)
         for addition in self._additions_of(back.sku):
+            is_larger = addition.units > self._voided_units[back.sku]
+            if is_voided and is_larger and addition.kind == "receive":
+                continue  # So many units are a delivery.
             if self._are_returns_listed(order) and not addition.is_return:
                 continue
             is_booked_later = bool(back.seq) and addition.seq > (back.seq or 0)
@@ -272,7 +285,7 @@ def _parcel_question(order: FileOrder, skus: Sequence[str]) -> Question:
         answer(Message("book the goods as returned"), came_back={reference: _YES}),
         answer(Message("add no stock, because they are not back"), came_back={reference: _NO}),
     )
-    return Question("came_back", reference, text, answers)
+    return Question(_PARCEL_QUESTION, reference, text, answers)
 
 
 def _put_back_question(
