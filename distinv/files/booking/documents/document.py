@@ -104,12 +104,17 @@ class Document:
         return added_up((slot, row.quantity) for slot, row in self.rows)
 
     @cached_property
+    def slots(self) -> set[Slot]:
+        """The slots of all rows. A sale that is cancelled or returned has one, but no total."""
+        return {slot for slot, _ in self.rows}
+
+    @cached_property
     def version(self) -> str:
         return sha256(ascii(sorted(self.totals.items())).encode()).hexdigest()[:12]
 
     @cached_property
     def is_timed(self) -> bool:
-        return any(clock for _, clock in self.totals)
+        return any(clock for _, clock in self.slots)
 
 
 @define(slots=False, eq=False)

@@ -203,8 +203,8 @@ class Rules:
 
     def _resembles(self, new: Document, old: BookedDocument) -> bool:
         totals = self.totals_of([old], new)
-        if not totals:
-            return False
+        if not totals:  # The new document may list the same sales, which have all come back.
+            return self.is_sales and not new.totals and any(at in new.slots for at, _ in old.rows)
         if new.number and old.number and self.numbers != "orders":
             return True
         if new.day and old.day and new.day != old.day:
@@ -213,7 +213,7 @@ class Rules:
             return True
         if self.is_sales and new.day:
             has_times = new.is_timed and all(clock for _, clock in totals)
-            return not has_times or not totals.keys().isdisjoint(new.totals)
+            return not has_times or not totals.keys().isdisjoint(new.slots)
         if old.latest.booked_us < self.now_us - RECENT_US:
             return False
         if self.is_sales:

@@ -121,7 +121,8 @@ class Sales:
     async def resume(self, plan: Plan, file_id: str) -> None:
         """Give the file's lines their earlier spans, if a run has begun to book them."""
         file = f"{self._prefix}file {file_id}"
-        first_lines = [new.rows[0][1].line for new in self._documents]
+        lines = [[row.line for _, row in new.rows if row.quantity] for new in self._documents]
+        first_lines = [of_day[0] for of_day in lines if of_day]
         if await self._load(file, first_lines[:1]):
             plan.resume(self._documents, await self._load(file, first_lines))
 
@@ -130,8 +131,8 @@ class Sales:
         backend = self._backend
         sold: Counter[LevelKey] = Counter()
         for new in self._documents:
-            for (level, _), units in new.totals.items():
-                sold[level] -= units
+            for (level, _), row in new.rows:
+                sold[level] -= row.quantity
         # A kit may have been an ordinary item when it was sold.
         for location in {location: None for _, location in sold}:
             sold.update({(kit, location): 0 for kit in self._kits})
@@ -257,7 +258,7 @@ class Sales:
             if row.entry.location in locations
         ]
         booked.sort(key=lambda each: (each[2].entry.at, each[2].entry.seq))
-        clocks = {clock for new in documents for _, clock in new.totals}
+        clocks = {clock for new in documents for _, clock in new.slots}
         # A spreadsheet program drops the seconds when it saves a file.
         if not _has_seconds(clocks) or (
             booked and not _has_seconds(at.clock for _, at, _ in booked)
@@ -271,7 +272,7 @@ class Sales:
         shelf = Shelf(file_id)
         for file, moment, row in booked:
             shelf.add(file, "", moment, row)
-        times = [f"{new.day} {clock}" for new in documents for _, clock in new.totals if clock]
+        times = [f"{new.day} {clock}" for new in documents for _, clock in new.slots if clock]
         rules = Rules(
             options=self._table.options,
             now_us=self._now_us,

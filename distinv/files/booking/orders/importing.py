@@ -43,6 +43,7 @@ from distinv.files.booking.orders.order import (
     EmptiedLine,
     FileOrder,
     OrderPlan,
+    as_returned_units,
     earliest_time,
     sale_named,
 )
@@ -218,10 +219,13 @@ class OrderImport(Import):
             rest = self.plan.rest_of(line)
             if rest == []:
                 continue
-            if rest is not None:
+            if changes := [row for row in rest or () if row.quantity]:
+                is_returned = "returned" in order.rows
                 order.rows = {}
-                for row in rest:
+                for row in changes:
                     role: Role = "sold" if row.quantity < 0 else "return"
+                    if is_returned and role == "return":
+                        row = as_returned_units(row)
                     order.add(role, replace(row, quantity=abs(row.quantity)))
             order.rename(line_reference(self.prefix, self._file_id, line))
             yield order
@@ -325,6 +329,9 @@ class OrderImport(Import):
         for row in self.first_pass.emptied.get(reference, ()):
             order.emptied.append(EmptiedLine(self.statuses.judge(row).role, row))
         verdicts = self._add_lines(order, rows)
+        if len(rows) > 1 and any(row.sku in self._names.kits for row in rows):
+            booked = {sku for sku, _ in self.ledger.levels_of(reference)}
+            Repetitions(self.first_pass, order, verdicts).settle_kits(self._names.kits, booked)
         self._refunds.ask(order)
         has_equal_statuses = len({row.status for row in rows}) <= 1
         if has_equal_statuses and order.is_plain_sale and not order.emptied:  # The usual case.
@@ -664,6 +671,8 @@ def _changes_of(order: FileOrder) -> Iterator[ImportRow]:
     for row in order.of("sold"):
         yield replace(row, quantity=-row.quantity)
     yield from order.of("return")
+    if order.is_cancelled:  # Another file may have booked this sale.
+        yield from [replace(row, quantity=0) for row in order.of("cancelled", "returned")]
 
 
 def _split_sold_line(by_column: Mapping[str, ImportRow]) -> dict[Role, ImportRow | None]:

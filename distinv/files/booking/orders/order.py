@@ -204,6 +204,11 @@ def undated(row: ImportRow) -> ImportRow:
     return replace(row, about=replace(row.about, occurred=None))
 
 
+def as_returned_units(row: ImportRow) -> ImportRow:
+    """Turn a row that has the time of its sale into units that have come back since."""
+    return replace(undated(row), column="returned_quantity")
+
+
 class TakeBack(NamedTuple):
     """Units that return to the stock."""
 

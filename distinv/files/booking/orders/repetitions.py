@@ -2,11 +2,11 @@
 
 Some exports are logs, which list an item again for each status. Others list further units, or add
 a line that takes back an earlier one. The option `repeated_lines` says "once" for a log and "add"
-for further units.
+for further units. The option `kit_parts` does the same for the parts that follow a kit.
 """
 
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Container, Mapping, Sequence
 from itertools import chain
 from typing import TypeAlias
 
@@ -14,17 +14,19 @@ from attrs import frozen
 from msgspec.structs import replace
 
 from distinv._util.messages import Message
-from distinv.files.booking.history.quantities import units_of
+from distinv.files.booking.history.quantities import by_sku, units_of
 from distinv.files.booking.orders.first_pass import OrderPass
-from distinv.files.booking.orders.order import FileOrder
+from distinv.files.booking.orders.order import ORDERED, FileOrder, as_returned_units
 from distinv.files.booking.orders.stages import Sign, sign_of_line
 from distinv.files.booking.orders.verdicts import Role, Verdict, status_question
 from distinv.files.questions import answer
 from distinv.files.reading.rows.import_rows import ImportRow, key_of
 from distinv.files.words import is_cancellation
+from distinv.inventory.protocol.kits import Kits
 from distinv.model import Question
 
 _REPEATED = Message("repeating a line under another status")
+_REPEATED_KIT = Message("of kits whose parts have lines of their own")
 
 _Listing: TypeAlias = list[ImportRow]
 """The rows that list one item under one status, such as all of an order's "paid" mugs."""
@@ -63,6 +65,40 @@ class Repetitions:
             else:
                 self._ask_whether_repeated(most_complete, others)
         self._ignore_repeated(repeated)
+
+    def settle_kits(self, kits: Kits, booked: Container[str]) -> None:
+        """Leave out the kits whose parts the order lists too, or ask whether to."""
+        order = self.order
+        choice = self.first_pass.table.options.kit_parts
+        repeated: set[ImportRow] = set()
+        for role, rows in order.rows.items():
+            # The parts of a kit that is sold or returned can have another status than the kit.
+            listed = order.of(*ORDERED) if role in ("sold", "returned") else rows
+            lines = {(row.sku, row.quantity) for row in listed}
+            left = by_sku(units_of(listed))
+            # The ledger names a kit only if it was an ordinary item when it was booked.
+            for row in [row for row in rows if row.sku in kits and row.sku not in booked]:
+                parts = Counter({sku: units * row.quantity for sku, units in kits[row.sku]})
+                is_match = all(
+                    (sku, parts[sku]) in lines or parts[sku] == left[sku] for sku in parts
+                )
+                is_unsold = role == "cancelled" and not self.verdicts[row.line].is_shipped
+                if choice is None and is_match and not is_unsold:
+                    self.first_pass.ask(order.reference, [row.line], _kit_question(order, row.sku))
+                elif choice == "repeat" and parts <= left:
+                    repeated.add(row)
+                    left -= parts
+        returned = [row for row in order.of("returned") if row in repeated]
+        order.drop(repeated)
+        # A kit's own line, which has the time of its sale, may be all that reports its return.
+        kit_lines = {row.line for row in repeated}
+        returned += [row for row in order.of("return") if row.line in kit_lines]
+        order.drop(set(returned))
+        for row in returned:
+            if by_sku(order.units("returned")).keys().isdisjoint(dict(kits[row.sku])):
+                order.add("return", as_returned_units(row))
+        for line in sorted(kit_lines.difference(order.lines)):
+            self.first_pass.tally.ignore(line, _REPEATED_KIT)
 
     def _most_complete_first(self, listing: _Listing) -> tuple[object, ...]:
         """Sort an item's listings by the most units ordered, then the most back, then if shipped.
@@ -183,6 +219,17 @@ def _covers_locations(listing: _Listing, others: Sequence[_Listing]) -> bool:
     """
     locations = {row.location for row in listing}
     return all(row.location in locations for row in chain(*others))
+
+
+def _kit_question(order: FileOrder, sku: str) -> Question:
+    text = Message(
+        "order {reference!r} lists the kit {sku!r} and also its parts, which may be the same goods",
+        reference=order.reference,
+        sku=sku,
+    )
+    once = answer(Message("book them once, because such lines repeat the kit"), kit_parts="repeat")
+    both = answer(Message("book both, because such lines are further goods"), kit_parts="extra")
+    return Question("kit_parts", "", text, (once, both))
 
 
 def _repeated_question(order: FileOrder, sku: str, covers_locations: bool) -> Question:

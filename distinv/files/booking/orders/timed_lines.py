@@ -39,7 +39,7 @@ def date_returns(
             sold_us = _planned_sale_us(plan, spans)
             is_new = True
         else:
-            sold_us = back.sold_us or _first_sale_us(ledger, sale)
+            sold_us = back.sold_us or _first_sale_us(ledger, sale) or order.occurred_us
             # An order is planned again once its sale has been sent.
             is_new = all(each.import_id == import_id for each in ledger.balance(sale).sold_by)
         if not sold_us:
