@@ -47,7 +47,7 @@ async def test_delivery_whose_keys_have_expired_is_found(tmp_path: Path, monkeyp
     path.write_text(f"sku,quantity\n{A},1\n{B},1\n")
     async with stocked() as (shop, _):
         with monkeypatch.context() as old:  # Release 1.1 wrote no marks of documents.
-            old.setattr(BatchImport, "_marked", lambda job, rows, reference: rows)
+            old.setattr(BatchImport, "_marked", lambda job, batch: batch.rows)
             await shop.import_file(path, kind="receive", import_id="monday")
         later_us = backend_of(shop).clock_us() + 3 * KEYS_KEPT_LEAST_US
         monkeypatch.setattr(type(backend_of(shop)), "clock_us", lambda backend: later_us)

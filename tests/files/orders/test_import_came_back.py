@@ -298,12 +298,11 @@ def test_waiting_order_that_is_next_seen_as_returned(shop, tmp_path, counted, la
 
 
 @pytest.mark.parametrize(("truth", "mugs"), [("not back", 16), ("as returned", 19)])
-def test_new_order_that_is_shipped_and_cancelled_cannot_be_skipped(shop, tmp_path, truth, mugs):
+def test_new_order_that_is_shipped_and_cancelled_is_asked_about(shop, tmp_path, truth, mugs):
     lines = f"#1,fulfilled,{hour(7)},{hour(8)},3,MUG", f"#2,fulfilled,{hour(7)},,1,MUG"
     path = write_lines(tmp_path, SHOPIFY, *lines)
-    with pytest.raises(AnswerNeeded, match="after it was shipped"):
-        shop.import_file(path, kind="orders", on_error="skip")
-    assert shop.mugs == 20
+    (question,) = shop.import_file(path, kind="orders", on_error="skip").questions
+    assert (question.kind, shop.mugs) == ("came_back", 19)
     answer_all(shop, path, truth)
     assert shop.mugs == mugs
 

@@ -8,7 +8,7 @@ import pytest
 from support.files.order_imports import PLAIN, OrderImportStore, counts
 from support.overwrites import send_overwrite
 
-from distinv import AnswerNeeded, StatusCount
+from distinv import StatusCount
 
 pytestmark = pytest.mark.slow
 
@@ -136,12 +136,7 @@ def test_shipped_cancellation_is_asked_about_once(shop, options, is_booked, trut
         shop.load(SHOPIFY, SHIPPED)
     before = shop.sold()
     rows = f"{cancelled(SHIPPED)} #2,refunded,unfulfilled,{TIME},1,C,true,pending"
-    if is_booked:
-        (question,) = shop.load(SHOPIFY, rows, **options).questions
-    else:
-        with pytest.raises(AnswerNeeded) as raised:
-            shop.load(SHOPIFY, rows, **options)
-        (question,) = raised.value.questions
+    (question,) = shop.load(SHOPIFY, rows, **options).questions
     assert (question.kind, question.subject, shop.sold()) == ("came_back", "#1", before)
     for answers in question.answers[truth].options, {}:
         report = shop.load(SHOPIFY, rows, **options, **answers)

@@ -84,8 +84,8 @@ class UploadOptions:
     """The time that "now" stands for, if goods may have moved between that and the booking."""
     before_sending: Callable[[], None] = lambda: None
     """Is called after the last question, and before the first command."""
-    logs_advice: bool = True
-    """Whether to log doubts and guesses, because nobody may read the report."""
+    is_attended: bool = False
+    """Whether a person reads the report, and can answer. If not, doubts and guesses are logged."""
     translate: Callable[[str], str] = str
     """Puts a problem into the visitor's language, for the file of rejected lines."""
 
@@ -169,6 +169,10 @@ class Import(ABC):
     @property
     def _has_begun(self) -> bool:
         return self._attempt.begun_us is not None
+
+    @property
+    def is_attended(self) -> bool:
+        return self._run.upload.is_attended
 
     @property
     def possible_ids(self) -> list[str]:

@@ -22,7 +22,7 @@ from distinv.files.booking.jobs.importing import (
 )
 from distinv.files.booking.jobs.spool import Spool
 from distinv.files.booking.orders.balance import OrderBalance
-from distinv.files.booking.orders.came_back import CameBack
+from distinv.files.booking.orders.came_back import CameBack, ask_about_unbooked_parcels
 from distinv.files.booking.orders.importing import OrderImport
 from distinv.files.booking.orders.order import FileOrder, OrderPlan, TakeBack
 from distinv.files.booking.orders.ordered_before_list import OrdersBeforeList
@@ -124,7 +124,10 @@ class OrderBooking:
         await self._ledger.load_reversals(sales)
         await self._restocking.load(self._others)
         self._early_sales = self._reserver.early_sales(self._others)
-        await self._came_back.load(await backend.run_blocking(self._first_plans))
+        planned = await backend.run_blocking(self._first_plans)
+        if self._job.is_attended:  # A job that skips errors must still book its other orders.
+            ask_about_unbooked_parcels(plan for _, plan in planned)
+        await self._came_back.load(planned)
         await self.sightings.plan_absent(references)
         await self._preview()
         await self._check_room()

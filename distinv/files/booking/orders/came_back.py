@@ -82,10 +82,6 @@ class CameBack:
 
     async def load(self, planned: Sequence[tuple[FileOrder, OrderPlan]]) -> None:
         """Find what may have put goods back since the sales that these plans take back."""
-        # Skipping a parcel whose sale is not booked would count its goods as back.
-        questions = [plan.question for _, plan in planned if plan.sale and plan.question]
-        if parcels := [question for question in questions if question.kind == _PARCEL_QUESTION]:
-            raise asking(*parcels)
         since_us: dict[str, int] = {}
         removed_us: dict[LevelKey, int] = {}
         for order, plan in planned:
@@ -271,6 +267,16 @@ async def _increases(backend: Backend, since_us: Mapping[str, int]) -> list[Ledg
 
 def _item_key(order: FileOrder, back: TakeBack) -> str:
     return f"{order.reference}: {back.sku}"
+
+
+def ask_about_unbooked_parcels(plans: Iterable[OrderPlan]) -> None:
+    """Raise AnswerNeeded for the orders that are first seen as both shipped and cancelled.
+
+    Skipping such an order, like any other rejected one, would count its goods as back.
+    """
+    questions = [plan.question for plan in plans if plan.sale and plan.question]
+    if parcels := [question for question in questions if question.kind == _PARCEL_QUESTION]:
+        raise asking(*parcels)
 
 
 def _parcel_question(order: FileOrder, skus: Sequence[str]) -> Question:
