@@ -60,9 +60,13 @@ class Naming:
     """The cells that stand for a product without variants."""
     product: Sequence[str] = field(default=None, converter=_alternatives)
     """The headings of the product's id."""
+    lists_choices: bool = False
+    """Whether the row with the title is the product itself, and lists all its variants."""
+    is_guess: bool = False
+    """Whether the headings are merely usual, so that the shop may know the item by its title."""
 
 
-def _naming(fields: Mapping[str, str] | None) -> Naming | None:
+def _naming(fields: Mapping[str, Any] | None) -> Naming | None:
     return None if fields is None else Naming(**fields)
 
 
