@@ -45,6 +45,10 @@ def creating(cause: str) -> Question:
     return Question("create", "", cause, (CREATE_AS_WRITTEN,))
 
 
+def advise_adding(cause: str) -> Message:
+    return Message("{cause}; add the column to the file, or correct its heading", cause=cause)
+
+
 def for_column(offered: Answer, label: str) -> Answer:
     """Add its column to the label of an answer, for a question about several columns."""
     text = Message("{effect} (column {label!r:.60})", effect=offered.label, label=label)
