@@ -523,10 +523,11 @@ class Import(ABC):
     def may_leave_unnamed(self) -> bool:
         """Return whether the import creates items, or is a list of items that have no names yet."""
         names = self._names
+        skus = names.items.keys() - names.file_names.products.keys()  # Those get their names.
         if self.kind.name == "items":
-            return not all(item and item.name for item in names.items.values())
+            return not all(item and item.name for item in map(names.items.get, skus))
         # An unknown SKU such as "Total" is the label of a sum, and does not become an item.
-        return names.creates and not all(map(is_total, names.new))
+        return names.creates and not all(map(is_total, filter(names.is_new, skus)))
 
     def _created(self, field: str, new: Sequence[str]) -> list[str]:
         """Return the new names that the import creates, because a valid row uses them.
