@@ -531,7 +531,7 @@ def test_pack_word_beside_each_is_a_question_only_with_a_size(
 def test_numbered_items_without_other_codes_are_created(
     store: InventoryStore, tmp_path: Path
 ) -> None:
-    settle(store, written(tmp_path, "Item no,Product,Stock / 1,Tea,5 / 2,Rice,6"), "set")
+    settle(store, written(tmp_path, "Item no,Product name,Stock / 1,Tea,5 / 2,Rice,6"), "set")
     assert changes(store) == {"1": 5, "2": 6}
 
 

@@ -15,10 +15,13 @@ def shop(tmp_path):
 @pytest.mark.parametrize("heading", ["Product", "Item", "Tuote"])
 def test_doubt_suggests_names_which_a_list_of_items_adds_later(shop, heading):
     text = f"SKU,Range,{heading},Stock\nA1,Home ware,Blue mug,4\nA2,Home ware,Tea pot,7"
-    (doubt,) = shop.run(text).doubts
+    without_rows = text.partition("\n")[0]
+    layout = shop.run(without_rows, dry_run=True).layout
+    (doubt,) = shop.run(text, layout=layout).doubts
     assert doubt.subject == heading
     assert shop.run(text).doubts == ()
-    assert "new import id" in shop.run(text, "items").doubts[0].text
+    layout = shop.run(without_rows, "items", dry_run=True).layout
+    assert "new import id" in shop.run(text, "items", layout=layout).doubts[0].text
     shop.run(text, "items", import_id="names", **doubt.answers[0].options)
     assert shop.store.get_item("A1").name == "Blue mug"
     assert shop.stock == {"A1": 4, "A2": 7}

@@ -60,7 +60,6 @@ def with_codes(heading, first=EAN, second=UPC):
         (SHOPIFY, ["Cap - S / Red", "Cap - S / Blue", "Cap - M / Red", "Mug"]),
         (SQUARE, ["Tea", "Tea - Large"]),
         (json.dumps(OBJECTS), ["Boot - 41", "Boot - 42"]),
-        (SIZES.replace("Name", "Product"), ["Cap - S", "Cap - M"]),
         (SIZES.replace("Size", "Koko"), ["Cap - S", "Cap - M"]),
         ("SKU,Name,Shoe size,Stock\nA,Boot,41,1\nB,Boot,42,1", ["Boot - 41", "Boot - 42"]),
         ("SKU,Name,Pointure,Stock\nA,Boot,41,1\nB,Boot,42,1", ["Boot - 41", "Boot - 42"]),

@@ -29,11 +29,15 @@ class FileNames:
         """The product of each SKU that was made from a name."""
         self.identified: dict[str, RowName] = {}
         """The first name of each code, if it has a `shop_id`."""
+        self.bare_titles: dict[str, str] = {}
+        """The `bare_title` of each code that has one, spelled as a SKU."""
         self._of_several_products: set[str] = set()
 
     def note(self, code: str, name: RowName) -> None:
         if name.product:
             self.identified.setdefault(code, name)
+        if name.bare_title:
+            self.bare_titles.setdefault(code, sku_of_name(name.bare_title))
         if not name.replaces_sku:
             self.of_codes.setdefault(code, name.text)
         elif self.products.setdefault(code, name.product) != name.product:
@@ -61,10 +65,14 @@ class NamedItems:
         self._by_new_sku: dict[str, list[str]] = {}
         self._by_shop_id: dict[str, list[str]] = {}
         self._without_new_sku: set[str] = set()
+        self.with_variants: set[str] = set()
+        """Those of the `names` that also start the name of a variant."""
 
     def note(self, items: Iterable[ItemRow | Item]) -> None:
         """Add a part of the catalog."""
         for item in items:
+            if (title := item.name.rpartition(" - ")[0]) in self._names:
+                self.with_variants.add(title)
             if item.attributes.get(KNOWN_BY_NAME):
                 self._note_known_by_name(item)
             elif self._names and (name := sku_of_name(item.name)) in self._names:

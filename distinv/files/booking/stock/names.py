@@ -108,7 +108,7 @@ class Names:
         lookup = await backend.run_blocking(lambda: CodeLookup([] if has_only_skus else self.new))
         self._similar = await backend.run_blocking(lambda: dict.fromkeys(map(folded, self.new)))
         await self._find_partition(backend)
-        named = NamedItems(self.file_names.products)
+        named = NamedItems({*self.file_names.products, *self.file_names.bare_titles.values()})
         await scan_items(backend, self._note_similar, lookup.note, named.note)
         self.by_name = await backend.run_blocking(partial(self._find_by_name, named))
         self.barcodes = await backend.run_blocking(partial(lookup.owners, creates=self.creates))
@@ -129,9 +129,19 @@ class Names:
                 skus = [sku for sku in named.before_renaming(name.shop_id) if sku not in self.items]
                 if skus:
                     self.renamed[code] = name.text
-            if skus:
+            if skus := skus or self._without_variant(code, named):
                 found[code] = skus
         return found
+
+    def _without_variant(self, code: str, named: NamedItems) -> list[str]:
+        """Return the items that have only a code's title, since a size may merely describe it."""
+        title = self.file_names.bare_titles.get(code)
+        is_listed_too = self.creates and title in self.items
+        if title is None or title in named.with_variants or is_listed_too:
+            return []
+        if code in self.file_names.products:
+            return named.with_name(title)
+        return named.candidates(code, title)
 
     def skus_by_name(self) -> dict[str, str]:
         """Return the item that each new code certainly stands for because of its name."""

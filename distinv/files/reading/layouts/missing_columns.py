@@ -1,17 +1,18 @@
 """Decide which columns could fill a role, and ask for a required one that is missing or empty."""
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Any
 
 from attrs import frozen
 
 from distinv._util.messages import Message, join_messages, term
 from distinv.files.formats.cell_formats import is_blank, number_of
-from distinv.files.questions import answer
+from distinv.files.questions import advise_adding, answer
 from distinv.files.reading.layouts import places
 from distinv.files.reading.layouts.columns import system_of
 from distinv.files.reading.layouts.order_numbers import may_be_order_numbers
+from distinv.files.reading.layouts.row_names import names_under
 from distinv.files.reading.layouts.topics import mentions, names_price, topic_of
 from distinv.files.reading.rows.columns import Columns
 from distinv.files.reading.rows.import_rows import ORDER_DETAILS
@@ -25,6 +26,7 @@ DATE = re.compile(r"(?:\d{4}([-./])\d\d?\1\d\d?|\d\d?([-./])\d\d?\2\d\d(?:\d\d)?
 _AMOUNT = re.compile(r"\W{0,4}\d[\d.,' \u00a0]*(?:\W{0,3}| ?[A-Z]{3})")
 """Matches a number of units or a sum of money, such as `2`, `-$1,200.00` or `9,50 EUR`."""
 _QUANTITY_TOPICS = ("topic_quantity", "topic_counted", "topic_recounted")
+_PRICES_AND_SCORES = words_for("topic_price", "topic_money", "topic_score")
 _AMOUNTS = ("quantity", "on_hand")
 _HINTS = {"sku": words_for("heading_part_sku"), "reference": words_for("heading_part_reference")}
 AS_UNNUMBERED_SALES = answer(
@@ -60,13 +62,13 @@ def choices(role: str, columns: Columns, rows: Sequence[Sequence[Any]]) -> list[
         cells = [cell for cell in _cells(rows, position) if not DATE.match(cell)]
         if cells and could_fill(role, Candidate(columns.headings[position], cells)):
             ranks[columns.label(position)] = _rank(role, columns.headings[position], cells)
+    return [_use(label, role, columns) for label in sorted(ranks, key=lambda label: ranks[label])]
+
+
+def _use(label: str, role: str, columns: Columns) -> Answer:
     # A column that has the role now is empty, and must give it up.
     released = {columns.label(position): "" for position in columns.cells.get(role, ())}
-    answers = []
-    for label in sorted(ranks, key=lambda label: ranks[label]):
-        text = Message("use {label!r:.60}", label=label)
-        answers.append(answer(text, columns=released | {label: role}))
-    return answers
+    return answer(Message("use {label!r:.60}", label=label), columns=released | {label: role})
 
 
 @frozen
@@ -172,7 +174,7 @@ def _ask_if_without_headings(line: int, columns: Columns) -> Question:
     width = len(columns.headings)
     left_over = set(wanted.needed[width:])
     if left_over - {wanted.amount}:  # Without a quantity, each line can still be a scan.
-        return Question("missing_column", columns.missing[0], text)
+        return Question("missing_column", columns.missing[0], advise_adding(text))
     roles = list(wanted.needed[:width])
     ignored = [""] * (width - len(roles))
     label = Message("read the columns as {roles}", roles=join_messages(", ", map(role_name, roles)))
@@ -191,6 +193,9 @@ def _ask_for_role(
         answers = _with_locations(answers, columns, rows, locations)
         if line:  # JSON is never read as scans.
             answers += _as_scans(columns, rows)
+    if role == "sku" and (label := names_under(columns).heading):
+        by_name = Message("identify the items by their names in {label!r:.60}", label=label)
+        answers.append(answer(by_name, columns={label: "sku"}, missing_skus="name"))
     if role == "reference" and "quantity" in columns.cells:
         if _has_only_sales(columns, rows):
             answers.append(AS_UNNUMBERED_SALES)
@@ -204,8 +209,19 @@ def _ask_for_role(
             key=nested_key,
         )
     elif not answers:
-        text = Message("{cause}; add it to the file, or name its column", cause=text)
+        text = advise_adding(text)
+        if role in _AMOUNTS:
+            answers = [_use(label, role, columns) for label in _whole_numbers(columns, rows)]
     return Question("missing_column", role, text, tuple(answers))
+
+
+def _whole_numbers(columns: Columns, rows: Sequence[Sequence[Any]]) -> Iterator[str]:
+    """Yield the columns whose heading may only sound like a price, as `Price Street` does."""
+    for position in columns.unused:
+        cells = _cells(rows, position)
+        is_known = all(map(topic_of, _PRICES_AND_SCORES.others_in(columns.headings[position])))
+        if cells and all(map(str.isdecimal, cells)) and not is_known:
+            yield columns.label(position)
 
 
 def _cannot_find(role: str, line: int, columns: Columns) -> Message:

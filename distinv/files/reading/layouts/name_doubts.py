@@ -6,7 +6,7 @@ from itertools import islice
 
 from distinv._util.messages import Message, join_messages
 from distinv.files.formats.cell_formats import is_blank
-from distinv.files.questions import answer
+from distinv.files.questions import answer, asking
 from distinv.files.reading.layouts.barcode_doubts import doubt_barcodes
 from distinv.files.reading.layouts.doubts import UNUSED_NAMES
 from distinv.files.reading.layouts.ignored_cells import (
@@ -16,7 +16,7 @@ from distinv.files.reading.layouts.ignored_cells import (
     text_at,
 )
 from distinv.files.reading.layouts.missing_columns import DATE
-from distinv.files.reading.layouts.topics import names_lot, subject_of, topic_of
+from distinv.files.reading.layouts.topics import mentions, names_lot, subject_of, topic_of
 from distinv.files.reading.layouts.variants import find_variants, is_variant_heading
 from distinv.files.reading.rows.columns import ignore
 from distinv.files.reading.rows.known_headings import KNOWN, matches
@@ -36,7 +36,7 @@ _ITEM_WORDS = words_for("heading_product", "heading_name", "heading_description"
 def doubt_details(
     table: Table, names_by_line: Mapping[int, str], *, are_items_new: bool, may_leave_unnamed: bool
 ) -> None:
-    """Add the doubts about ignored columns that seem to hold names, variants or barcodes."""
+    """Doubt ignored names, variants and barcodes. Raises AnswerNeeded for a new file's names."""
     if table.is_export or table.is_listed or table.has_handwritten_layout:
         return
     doubt_barcodes(table, are_items_new=are_items_new)
@@ -79,13 +79,19 @@ def _doubt_missing_names(table: Table) -> None:
         return
     text = Message(
         "column {label!r:.60} seems to hold names, such as {example!r:.60}. Without it, the items "
-        "have no name. To add the names later, import that column and the SKUs as a list of "
-        "items, which changes no stock",
+        "have no name",
         label=label,
         example=next(filter(_may_be_name, samples[label])),
     )
-    answers = _ways_to_read(label, table) if "name" in table.wanted.all else []
-    _add_doubt(table, label, text, [*answers, ignore(label)])
+    answers = (*_ways_to_read(label, table), ignore(label))
+    if table.given_layout is None and not table.layout.grouped:
+        raise asking(Question("column", label, text, answers))
+    text = Message(
+        "{cause}. To add the names later, import that column and the SKUs as a list of items, "
+        "which changes no stock",
+        cause=text,
+    )
+    _add_doubt(table, label, text, answers)
 
 
 def _ways_to_read(label: str, table: Table) -> list[Answer]:
@@ -143,7 +149,8 @@ def _likeness(label: str, cells: Sequence[str]) -> float:
     score = sum(1 if " " in name else 0.6 for name in set(names)) / len(cells)
     if _ITEM_WORDS.matches(label):
         return score + 1
-    if subject_of(label) or topic_of(label) or names_lot(label):
+    says_name = topic_of(label) == "other" and mentions(label, "heading_name")
+    if subject_of(label) or names_lot(label) or (topic_of(label) and not says_name):
         return 0
     if any(matches(role, label) for role in KNOWN):
         return 0

@@ -93,6 +93,7 @@ class UsableRowCheck:
                 cause=text,
                 role=role_name(lacking_role),
             )
+        text = Message("{cause}; correct these lines, or export the file again", cause=text)
         label = self._column_that_skips(reasons)
         return Question("column", label or "", text, (ignore(label),) if label else ())
 

@@ -1,31 +1,54 @@
-"""Read the full name of a row's goods, spelled alike in a shop's stock list and in its orders."""
+"""Read the full name of a row's goods, spelled alike in all the files of a shop."""
 
-from collections.abc import Sequence
+import re
+from collections.abc import Iterator, Sequence
 from typing import Any
 
 from distinv.files.formats.cell_formats import clean
+from distinv.files.reading.layouts.columns import system_of
+from distinv.files.reading.rows.columns import Columns
+from distinv.files.reading.rows.known_headings import matches
 from distinv.files.reading.rows.missing_skus import RowName
 from distinv.files.reading.rows.systems import Naming
 from distinv.files.words import heading_of, words_for, words_in
 
-ANY_ORDERS = Naming(title=" | ".join(words_for("heading_ordered_item").spellings))
-"""The naming in a file of orders from an unknown system."""
+_NUMBER = re.compile(r"\d+")
+_TITLES = ("heading_name", "heading_ordered_item", "heading_product", "heading_description")
+
+
+def names_under(columns: Columns) -> RowNames:
+    """Return the reader of a file's names, by its system's headings or else by the usual ones."""
+    system = system_of(columns.headings)
+    if system is not None and system.naming is not None:
+        return RowNames(system.naming, columns.headings)
+    titles = ["heading_ordered_item"] if columns.wanted.subject == "orders" else _TITLES
+    chosen = [columns.headings[position] for position in columns.cells.get("variant", ())]
+    naming = Naming(
+        title=columns.heading_for("name") or "|".join(words_for(*titles).spellings),
+        variant="|".join([*words_for("heading_variant").spellings, *chosen]),
+        no_variant="|".join(words_for("cell_no_variant", "cell_blank").spellings),
+        is_guess=True,
+    )
+    return RowNames(naming, columns.headings)
 
 
 class RowNames:
     """Reads the names under one set of headings. Pass the rows in the order of the file."""
 
     def __init__(self, naming: Naming, headings: Sequence[str]) -> None:
-        self._placeholders = naming.no_variant
+        self.naming = naming
         keys = [heading_of(heading) for heading in headings]
         self._title = [keys.index(key) for key in naming.title if key in keys]
+        first = headings[self._title[0]].strip() if self._title else ""
+        self.heading = "" if matches("sku", first) else first
+        """The heading of the names, unless it is like `Item`, which may also stand above SKUs."""
         self._product = [keys.index(key) for key in naming.product if key in keys]
         variants = [
             position
             for position, heading in enumerate(headings)
-            if "".join(words_in(heading)) in naming.variant
+            if keys[position] in naming.variant or "".join(words_in(heading)) in naming.variant
         ]
-        self._variants = sorted(variants, key=lambda position: keys[position])
+        self._variants = sorted(variants, key=lambda position: _NUMBER.findall(keys[position]))
         self._titles: dict[str, str] = {}
         """The title of each product. An export may state it only for the first variant."""
 
@@ -33,32 +56,29 @@ class RowNames:
         """Return a row's name, or None for a row without goods, such as that of an image."""
         if not self._title:
             return None
-        title = _first_text(cells, self._title)
-        product = _first_text(cells, self._product) if self._product else ""
-        variants = _texts(cells, self._variants) if self._variants else []
+        title = next(_texts(cells, self._title), "")
+        product = next(_texts(cells, self._product), "") if self._product else ""
+        variants = list(_texts(cells, self._variants)) if self._variants else []
+        if title and self.naming.lists_choices:
+            variants = []
         if title and product:
             self._titles[product] = title
         elif variants and not title:
             title = self._titles.get(product, "")
         if not title:
             return None
-        if len(variants) == 1 and heading_of(variants[0]) in self._placeholders:
+        if len(variants) == 1 and heading_of(variants[0]) in self.naming.no_variant:
             variants = []
         if variants:
             variant = " / ".join(variants)
-            return RowName(f"{title} - {variant}", product or None, variant)
+            bare_title = title if self.naming.is_guess else None
+            return RowName(f"{title} - {variant}", product or None, variant, bare_title)
         return RowName(title, product or None)
 
 
-def _first_text(cells: Sequence[Any], positions: Sequence[int]) -> str:
-    texts = _texts(cells, positions)
-    return texts[0] if texts else ""
-
-
-def _texts(cells: Sequence[Any], positions: Sequence[int]) -> list[str]:
-    """Return the filled cells at these positions."""
-    texts = []
+def _texts(cells: Sequence[Any], positions: Sequence[int]) -> Iterator[str]:
+    """Yield the filled cells at these positions, without the nested values of JSON."""
     for position in positions:
-        if position < len(cells) and (text := clean(str(cells[position]), is_code=False)):
-            texts.append(text)
-    return texts
+        cell = cells[position] if position < len(cells) else ""
+        if not isinstance(cell, dict | list) and (text := clean(str(cell), is_code=False)):
+            yield text

@@ -1,23 +1,25 @@
 """Run the checks of a file's rows, which are the same with and without a saved layout."""
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import lru_cache
 from typing import Any
 
 from attrs import Factory, define, field
+from msgspec.structs import replace
 
 from distinv._util.messages import Message
 from distinv.files.questions import answer
-from distinv.files.reading.layouts.columns import system_of
 from distinv.files.reading.layouts.evidence import Evidence
 from distinv.files.reading.layouts.losses import Losses
 from distinv.files.reading.layouts.row_checks import DefaultLocationCheck, UsableRowCheck
-from distinv.files.reading.layouts.row_names import ANY_ORDERS, RowNames
+from distinv.files.reading.layouts.row_names import RowNames, names_under
 from distinv.files.reading.layouts.subheadings import Subheadings
-from distinv.files.reading.rows.missing_skus import RowName
+from distinv.files.reading.rows.missing_skus import RowName, sku_of_name
+from distinv.files.reading.rows.name_parts import full_name
 from distinv.files.reading.rows.row_reader import Row, RowReader
 from distinv.files.reading.rows.table import READERS_MAX, Table
 from distinv.files.role_names import role_name
+from distinv.inventory.protocol.rules import LIMITS
 from distinv.layout import IGNORE
 from distinv.model import Question
 
@@ -31,7 +33,7 @@ class WatchedTable(Table):
     _losses: Losses = field(init=False)
     _usable_rows: UsableRowCheck = field(init=False)
     _default_location: DefaultLocationCheck = field(init=False)
-    _row_names: Callable[[RowReader], RowNames | None] = field(init=False)
+    _row_names: Callable[[RowReader], RowNames] = field(init=False)
 
     def rows(self) -> Iterator[Row]:
         """Yield the rows. The checks start afresh, because a file is read several times."""
@@ -41,7 +43,7 @@ class WatchedTable(Table):
         self._losses = Losses(self)
         self._usable_rows = UsableRowCheck(self, self._lack_of)
         self._default_location = DefaultLocationCheck(self)
-        self._row_names = lru_cache(READERS_MAX)(self._row_names_for)
+        self._row_names = lru_cache(READERS_MAX)(lambda reader: names_under(reader.columns))
         if self.kind == "adjust":
             return map(self._signed, super().rows())
         return super().rows()
@@ -50,19 +52,44 @@ class WatchedTable(Table):
         """Return an adjustment with the sign that an answer about a text gives it."""
         return self._losses.signed(row, is_outgoing=self._subheadings.is_subtracting)
 
-    def _row_names_for(self, reader: RowReader) -> RowNames | None:
-        """Return the reader of names, unless the role `name` has them."""
-        system = system_of(reader.headings)
-        if system is not None and system.naming is not None:
-            return RowNames(system.naming, reader.headings)
-        return RowNames(ANY_ORDERS, reader.headings) if self.kind == "orders" else None
+    def _read_name(self, values: dict[str, Any], reader: RowReader, cells: Sequence[Any]) -> bool:
+        names = self._row_names(reader)
+        name = names.read(cells)
+        has_chosen_parts = "name_part" in values
+        if has_chosen_parts:
+            self._extend_name(values)
+        if names.naming.is_guess and values.get("name") and (has_chosen_parts or name is None):
+            name = RowName(str(values["name"]))
+        if name is None:
+            return False
+        values["row_name"] = name
+        if not self._is_known_by_name(values, reader, names):
+            return False
+        values["row_name"] = replace(name, replaces_sku=True)
+        values["sku"] = sku_of_name(name.text)
+        values["name"] = name.text[: LIMITS.name_chars]
+        return True
 
-    def _name_of(
-        self, reader: RowReader, cells: Sequence[Any], values: Mapping[str, Any]
-    ) -> RowName | None:
-        if row_names := self._row_names(reader):
-            return row_names.read(cells)
-        return super()._name_of(reader, cells, values)
+    def _is_known_by_name(self, values: dict[str, Any], reader: RowReader, names: RowNames) -> bool:
+        """Return whether a row's name replaces its SKU. The SKU column may be that of the names."""
+        if self.options.missing_skus != "name":
+            return False
+        if values.get("sku") and names.heading != reader.columns.heading_for("sku"):
+            return False
+        if reader.layout.grouped:
+            return True
+        # In a handmade file, a name without a quantity may be a subheading.
+        amount = self.wanted.amount
+        return not amount or amount in values or bool(reader.columns.by_location)
+
+    def _extend_name(self, values: dict[str, Any]) -> None:
+        """Add its parts to the name. An empty name stays empty, so that the item keeps its own."""
+        parts = values.pop("name_part")
+        name = values.get("name", "")
+        if not name and self.heading_for("name"):
+            return
+        if type(name) in (str, int, float) and (extended := full_name(str(name), parts)):
+            values["name"] = extended
 
     def _in_context(self, row: Row, cells: Sequence[Any]) -> Row:
         return self._subheadings.read(row, cells)

@@ -22,6 +22,8 @@ class RowName(Struct, frozen=True, gc=False):
     product: str | None = None
     """The other system's id of the product. It tells apart two products with the same name."""
     variant: str | None = None
+    bare_title: str | None = None
+    """The name without a variant that was guessed. It finds an item that has no variants."""
     replaces_sku: bool = False
     """Whether the row has no SKU of its own, and has got one from this name."""
 

@@ -6,7 +6,6 @@ from functools import lru_cache
 from typing import Any
 
 from attrs import Factory, define, evolve, field
-from msgspec.structs import replace
 
 from distinv._util.messages import Message, text_of
 from distinv.errors import InvalidRequest
@@ -18,8 +17,6 @@ from distinv.files.questions import answer, asking
 from distinv.files.reading.rows.columns import Columns, Wanted, ignore, labels_of, numbered_labels
 from distinv.files.reading.rows.corrections import Corrections, is_negative
 from distinv.files.reading.rows.dates import Dates
-from distinv.files.reading.rows.missing_skus import RowName, sku_of_name
-from distinv.files.reading.rows.name_parts import full_name
 from distinv.files.reading.rows.options import with_answers, with_origins
 from distinv.files.reading.rows.row_reader import Row, RowReader
 from distinv.files.reading.rows.skip_rules import SkipRules, TestedLine
@@ -27,7 +24,6 @@ from distinv.files.reading.rows.systems import known_for_sale
 from distinv.files.role_names import role_name
 from distinv.files.words import heading_of
 from distinv.import_options import ImportOptions
-from distinv.inventory.protocol.rules import LIMITS
 from distinv.layout import IGNORE, Layout, Meaning
 from distinv.model import Question
 
@@ -264,46 +260,17 @@ class Table:
                 skip = reader.apply(rule, cells, values)
         except InvalidRequest as error:
             problem = problem or text_of(error)
-        if "name_part" in values:
-            self._extend_name(values)
-        if name := self._name_of(reader, cells, values):
-            values["row_name"] = name
-            if self._is_known_by_name(values, reader):
-                values["row_name"] = replace(name, replaces_sku=True)
-                values["sku"] = sku_of_name(name.text)
-                values["name"] = name.text[: LIMITS.name_chars]
-                problem = problem or self._problem_in(values, reader)
+        if self._read_name(values, reader, cells):
+            problem = problem or self._problem_in(values, reader)
         if layout.location:
             values.setdefault("location", layout.location)
         if layout.scans and "sku" in values:
             values[self.wanted.amount] = 1
         return Row(line, values, problem, None if problem else skip)
 
-    def _name_of(
-        self, reader: RowReader, cells: Sequence[Any], values: Mapping[str, Any]
-    ) -> RowName | None:
-        """Return the full name of a row's goods. Subclasses know the names of shop systems."""
-        name = values.get("name")
-        return RowName(name) if name and isinstance(name, str) else None
-
-    def _is_known_by_name(self, values: Mapping[str, Any], reader: RowReader) -> bool:
-        """Return whether a row's name replaces its SKU."""
-        if values.get("sku") or self.options.missing_skus != "name":
-            return False
-        if reader.layout.grouped:
-            return True
-        # In a handmade file, a name without a quantity may be a subheading.
-        amount = self.wanted.amount
-        return not amount or amount in values or bool(reader.columns.by_location)
-
-    def _extend_name(self, values: dict[str, Any]) -> None:
-        """Add its parts to the name. An empty name stays empty, so that the item keeps its own."""
-        parts = values.pop("name_part")
-        name = values.get("name", "")
-        if not name and self.heading_for("name"):
-            return
-        if type(name) in (str, int, float) and (extended := full_name(str(name), parts)):
-            values["name"] = extended
+    def _read_name(self, values: dict[str, Any], reader: RowReader, cells: Sequence[Any]) -> bool:
+        """Add a row's full name, and return whether it replaces the SKU. Subclasses read names."""
+        return False
 
     def _in_context(self, row: Row, cells: Sequence[Any]) -> Row:
         """Return a row as the texts above it make it. Only subclasses read such texts."""

@@ -9,7 +9,7 @@ from distinv._util.messages import Message
 from distinv.errors import InvalidRequest
 from distinv.files.formats.cells import Rows
 from distinv.files.formats.export_columns import is_added_by_export
-from distinv.files.questions import answer, asking
+from distinv.files.questions import advise_adding, answer, asking
 from distinv.files.reading.layouts.columns import find_columns, system_of
 from distinv.files.reading.layouts.heading_row import is_unsplit
 from distinv.files.reading.layouts.missing_columns import AS_UNNUMBERED_SALES, Candidate, could_fill
@@ -135,6 +135,8 @@ def _ask_about_missing(label: str, new: Sequence[str], table: Table) -> Question
     elif role == "reference":
         options = AS_UNNUMBERED_SALES.added_to(do_without(label, table).options)
         answers.append(answer(AS_UNNUMBERED_SALES.label, **options))
+    if not answers:
+        text = advise_adding(text)
     return Question("missing_column", role, text, tuple(answers))
 
 
