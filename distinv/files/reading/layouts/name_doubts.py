@@ -85,7 +85,7 @@ def _doubt_missing_names(table: Table) -> None:
     )
     answers = (*_ways_to_read(label, table), ignore(label))
     if table.given_layout is None and not table.layout.grouped:
-        raise asking(Question("column", label, text, answers))
+        raise asking(Question(UNUSED_NAMES, label, text, answers))
     text = Message(
         "{cause}. To add the names later, import that column and the SKUs as a list of items, "
         "which changes no stock",
