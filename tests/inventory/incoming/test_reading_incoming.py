@@ -129,3 +129,12 @@ async def test_live_stock_loads_and_follows_the_incoming_goods():
             for location in "main", "hamburg":
                 assert stock.level("MUG", location) == await client.level("MUG", location)
             assert (stock.available("MUG"), stock.level("MUG", "hamburg").in_transit) == (1, 3)
+
+
+def test_past_listing_has_the_goods_that_a_deleted_location_expected(shop):
+    shop.put_location("stall")
+    ordered = shop.expect({"MUG": 5}, location="stall", reference="PO-9")
+    shop.close_incoming("PO-9")
+    shop.delete_location("stall")
+    (level,) = shop.list_levels(location="stall", at=ordered.seq)
+    assert level.incoming == 5
