@@ -270,3 +270,20 @@ def test_nightly_job_with_one_file_name_is_never_asked(shop):
         layout = shop.deliver(PLAIN, rows, layout=layout).layout
         delivered = [before + each for before, each in zip(delivered, units)]
     assert shop.received() == delivered
+
+
+def test_correction_is_not_compared_with_the_deliveries_before_its_original(shop):
+    shop.deliver(PLAIN, "A,36")
+    shop.now.now_us += DAY_US
+    wrong = shop.answer(PLAIN, "A,45", "book them")
+    for _ in range(2):
+        shop.deliver(PLAIN, "A,36", replaces=wrong.import_id)
+    assert shop.received() == [72, 0, 0]
+
+
+def test_correction_that_was_booked_as_further_goods_is_not_booked_again(shop):
+    wrong = shop.deliver(PLAIN, "A,45")
+    shop.answer(PLAIN, "A,36", "book them")
+    shop.now.now_us += DAY_US
+    shop.answer(PLAIN, "A,36", "skip", replaces=wrong.import_id)
+    assert shop.received() == [36, 0, 0]

@@ -261,11 +261,12 @@ class Owner:
 
     def _whether_booked(self, case: Case) -> Answer | None:
         name = case.question.subject
-        corrected = self.import_corrected_by(case.facts)
-        if corrected and "replaces" not in case.options:
+        if "replaces" in case.options:  # The original was further goods, and so is its correction.
+            return case.answer_with(documents={name: "book"})
+        if corrected := self.import_corrected_by(case.facts):
             return self._replacing(case, [corrected]) or Answer("name it", {"replaces": corrected})
         goods = _lines_about(name, case.facts.goods)
-        if not corrected and not self._not_booked(goods):
+        if not self._not_booked(goods):
             return case.answer_with(documents={name: "skip"})
         keys = {each.key for each in goods}
         replaced = [
@@ -273,7 +274,7 @@ class Owner:
             for past in self.imports
             if any(each.key in keys for each in past.new_goods)
         ]
-        if replaced and not corrected:
+        if replaced:
             return self._replacing(case, replaced)
         if self._is_about_other_source(case) and case.offered("source"):
             return _naming_the_till(case)

@@ -72,6 +72,8 @@ class Deliveries:
         levels = [level for new in self._documents + self._emptied for (level, _), _ in new.rows]
         self._skus = list({sku: None for sku, _ in levels})
         self._locations = {location for _, location in levels}
+        self.replaced: Sequence[BookedRow] = ()
+        """The rows of the import that the file replaces, oldest first. Set them before `choose`."""
         self._part_of = import_completed_by(table)
         self._booked: list[BookedRow] = []
 
@@ -92,10 +94,10 @@ class Deliveries:
         plan.add_new(self._documents)
         return plan
 
-    def keep_spans(self, plan: Plan, replaced: Sequence[BookedRow]) -> None:
+    def keep_spans(self, plan: Plan) -> None:
         """Give each corrected document the span of its original, unless it states another day."""
-        by_day = {row.mark.document.key: row for row in replaced}
-        by_key = {(row.entry.reference, row.mark.document.key): row for row in replaced}
+        by_day = {row.mark.document.key: row for row in self.replaced}
+        by_key = {(row.entry.reference, row.mark.document.key): row for row in self.replaced}
         for new in self._documents:
             day = new.day
             if not day and len(by_day) == 1:
@@ -332,6 +334,8 @@ class Deliveries:
             # The option `after_undo` settles what an undo has left of this file.
             if row.mark.import_id in (*chosen.undone, table.options.replaces):
                 continue
+            if number not in numbers and self._precedes_original(row):
+                continue
             if number in numbers or entry.location in self._locations:
                 shelf.add(row.mark.import_id, number, Moment(row.mark.document.key), row)
         rules = Rules(
@@ -352,6 +356,18 @@ class Deliveries:
             file = ComparedFile(name, self._documents, self._emptied)
             ask_if_corrected(file, shelf, plan, rules, may_undo=self._may_undo)
         return plan
+
+    def _precedes_original(self, row: BookedRow) -> bool:
+        """Return whether the replaced note was booked as further goods after this row.
+
+        Its correction is then further goods too, even if it equals last week's standing order.
+        """
+        if not self.replaced or self.document_count != 1:
+            return False
+        original = self.replaced[0]
+        mark = original.mark.document
+        was_one_new_note = mark.file.documents == 1 and not mark.origin
+        return was_one_new_note and row.entry.seq < original.entry.seq
 
     @property
     def _may_correct(self) -> bool:

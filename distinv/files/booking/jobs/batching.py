@@ -221,6 +221,7 @@ class BatchedFile(Import):
         deliveries = await backend.run_blocking(
             partial(Deliveries, backend, self._table, rows, zero_rows, reference, self._names.kits)
         )
+        deliveries.replaced = self.replaced_rows
         if self.file_mark != NO_FILE:
             self.file_mark = self.file_mark._replace(documents=deliveries.document_count)
         lines = [{row.line for row in rows} for rows in rows_by_batch]
@@ -235,7 +236,7 @@ class BatchedFile(Import):
             await self._take_attempt(attempt, is_booked=is_booked)
         else:
             self.plan = await deliveries.plan_for_id(self._attempt, rows_by_batch)
-        deliveries.keep_spans(self.plan, self.replaced_rows)
+        deliveries.keep_spans(self.plan)
         continue_spans(self._table, self.plan)
         self.tally.accept(self.plan.booked_lines(), replayed=True)
         self.tally.seq = self.plan.seq
