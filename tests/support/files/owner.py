@@ -203,7 +203,7 @@ class Owner:
             each
             for past in self.imports
             if past.import_id in question.subject
-            for each in _lines_about(day, past.new_goods)
+            for each in _lines_about(day, past.new_goods or past.facts.goods)
         ]
         return _true_side(case, goods) or self._count_again(question.text, goods)
 
