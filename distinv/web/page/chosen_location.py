@@ -25,8 +25,8 @@ def choose(visit: Visit) -> None:
     is_in_address = "location" in visit.query or bool(visit.workplace)
     is_move = visit.form.get("kind") == "move"
     in_form = visit.form.get("location")
-    if is_move or visit.route.section == "files":
-        in_form = None  # The source of a move, or a file's location, can be another branch.
+    if is_move or visit.route.section in ("files", "incoming"):
+        in_form = None  # A move, a file or a purchase order can name another branch.
     if in_form and in_form != visit.booking_location():
         visit.work_at(in_form)
     elif not is_in_address and (is_move or _is_arriving(visit)):

@@ -17,6 +17,13 @@ _CUT_CHOICES = """[...document.querySelectorAll("[name=by], [name=dated_by]")].f
     select.style.maxWidth = "none";
     return select.offsetWidth > shown;
 }).map((select) => select.name)"""
+_CROWDED_TABS = """[...document.querySelectorAll("header nav > *, .tabs > *")].filter((tab) => {
+    const label = document.createRange();
+    label.selectNodeContents(tab);
+    const box = tab.getBoundingClientRect();
+    const isCut = box.right > tab.parentElement.getBoundingClientRect().right + 1;
+    return isCut || box.width - label.getBoundingClientRect().width < 6;
+}).map((tab) => tab.textContent)"""
 
 
 @pytest.fixture(scope="module")
@@ -51,6 +58,8 @@ def test_long_word_does_not_widen_any_view(shop, phone, unit, fixed):
     order = shop.client.reserve({SKU: 1}, **about)
     count = shop.client.open_count(**about)
     shop.client.record_count(count.id, {SKU: 1100})
+    shop.client.expect({SKU: 1200}, location=WORD, reference=SKU, supplier=WORD)
+    shop.client.receive({SKU: 100}, against=SKU)
     shop.stock_up({"MUG": 1})
     stocktake = f"/ui/stocktake?id={count.id}"
     views = [
@@ -60,6 +69,8 @@ def test_long_word_does_not_widen_any_view(shop, phone, unit, fixed):
         *(f"/ui/booking?seq={delivery.seq}", f"/ui/booking?seq={sale.seq}", f"/?booked={sale.seq}"),
         *("/ui/stocktakes?", stocktake, f"{stocktake}&show=review"),
         *("/ui/files?", "/ui/report?", "/ui/scan?kind=move"),
+        *("/ui/incoming?", f"/ui/incoming/record?reference={SKU}"),
+        f"/ui/incoming/order?reference={SKU}",
     ]
     too_wide = {}
     for view in views:
@@ -75,3 +86,11 @@ def test_long_word_does_not_widen_any_view(shop, phone, unit, fixed):
 def test_choices_of_the_report_are_not_cut_off(phone, language):
     phone.open(f"/ui/report?lang={language}")
     assert phone.page.evaluate(_CUT_CHOICES) == []
+
+
+@pytest.mark.parametrize("language", ["en", "de"])
+def test_navigation_and_tabs_have_room_for_their_labels(shop, phone, language):
+    count = shop.client.open_count()
+    for view in "orders?", "incoming?", "scan?", "history?", f"stocktake?id={count.id}":
+        phone.open(f"/ui/{view}&lang={language}")
+        assert phone.page.evaluate(_CROWDED_TABS) == [], view
