@@ -8,13 +8,14 @@ from typing import NamedTuple
 from starlette.responses import Response
 
 from distinv.errors import DistinvError, Unavailable
-from distinv.model import TRANSIT, Item, LedgerEntry
+from distinv.model import TRANSIT, Incoming, Item, LedgerEntry
 from distinv.web.page import header
 from distinv.web.page.chart import curve_of
 from distinv.web.page.kits import in_parts, kits_with
 from distinv.web.page.language import FormError
 from distinv.web.page.movements import EntryWithUnit, ItemPageRow, movements_of, newest_rows
 from distinv.web.page.overview import stock_of
+from distinv.web.page.suppliers import named_supplier
 from distinv.web.page.visit import READ_TIMEOUT_S, PageRoute, Visit, new_key
 
 HISTORY = 200
@@ -65,6 +66,7 @@ async def _show(visit: Visit) -> Response:
         part_stocks,
         enough_for,
         kit_stocks,
+        copy.ordered_at if here.incoming else 0,
     )
     if visit.location:
         levels = [copy.level(item.sku, visit.location)]
@@ -82,6 +84,8 @@ async def _show(visit: Visit) -> Response:
         available=available,
         shortage=shortage,
         reorder_point=reorder_point,
+        supplier=named_supplier(item),
+        records=await _open_records(visit, item.sku) if here.incoming else [],
         history=history,
         curve=curve_of(charted, levels, has_older=len(charted) == HISTORY) if charted else None,
     )
@@ -147,6 +151,23 @@ async def _history(visit: Visit, sku: str) -> _History | None:
             return _History(await movements_of(visit, page.items), rows[:_ROWS], has_older_rows)
         visit.version = ""  # Send no ETag, so that the next poll tries again.
     return None
+
+
+async def _open_records(visit: Visit, sku: str) -> list[tuple[Incoming, int]]:
+    """Return the first records that still expect an item, each with its outstanding units."""
+    if visit.stock.is_current:
+        with suppress(Unavailable):
+            page = await visit.client.list_incoming(
+                sku=sku, location=visit.location or None, timeout=READ_TIMEOUT_S
+            )
+            return [
+                (record, line.outstanding)
+                for record in page
+                for line in record.lines
+                if line.sku == sku and line.outstanding
+            ]
+        visit.version = ""  # Send no ETag, so that the next poll tries again.
+    return []
 
 
 def _since_change_of_unit(movements: Sequence[EntryWithUnit], item: Item) -> list[LedgerEntry]:

@@ -112,9 +112,10 @@ async def test_days_of_supply_include_the_incoming_goods_that_no_order_awaits(sh
     await shop.stock.catch_up()
     tab = Tab(shop.app)
     await tab.open("/ui/reorder")
-    _headings, (item, *figures) = cells(tab.html, "supply")
-    assert "included in the days of supply: 7" in item
-    assert figures == ["3", "0", "14"]  # 6 mugs are free, and 3 are sold in a week.
+    _headings, (item, *figures, order) = cells(tab.html, "supply")
+    assert "Incoming: 7" in item
+    assert figures == ["3", "0", "7", "14"]  # 6 mugs are free, and 3 are sold in a week.
+    assert 'value="6"' in order
     await tab.open("/ui/download?table=reorder")
     headings, row = csv.reader(tab.html.splitlines())
     assert (headings[-1], row[-1]) == ("Incoming", "7")
