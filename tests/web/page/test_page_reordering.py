@@ -59,7 +59,7 @@ async def test_reordering_suggests_four_weeks_of_sales_less_the_projected_stock(
     await shop.client.purchase({"MUG": 3, "FLOUR": 625})
     assert await orders(shop) == {"": {"MUG": "10", "FLOUR": "2.125"}}
     assert (await orders(shop, "lang=de"))[""]["FLOUR"] == "2,125"
-    assert "Days of sales: 7 No reorder point" in (await opened(shop, "/ui/reorder")).text
+    assert "in stock or sold: 7 No reorder point" in (await opened(shop, "/ui/reorder")).text
     await shop.client.backorder({"MUG": 4})
     await shop.client.put_location("depot", sellable=False)
     await shop.client.receive({"MUG": 100}, location="depot")
