@@ -56,14 +56,29 @@ def test_stray_byte_in_utf8_is_named_by_its_line(shop, load):
 
 def test_backslash_before_a_quotation_mark_has_one_answer_which_is_saved(shop, load):
     options = {"kind": "set", "occurred_at": "now", "columns": {"layout": ""}}
-    with pytest.raises(ImportRejected) as rejected:
+    with pytest.raises(AnswerNeeded, match="line 3") as asked:
         load(FROM_PHP, **options)
-    (question,) = rejected.value.report.questions
+    (question,) = asked.value.questions
     (answer,) = question.answers
     layout = load(FROM_PHP, **answer.added_to(options)).layout
     assert shop.level("BOOK").on_hand == 3
     load(FROM_PHP.replace("BOOK,3", "BOOK,4"), "set", occurred_at="now", layout=layout)
     assert shop.level("BOOK").on_hand == 4
+
+
+def test_rest_of_a_cell_from_php_is_not_booked_as_a_line(shop, load):
+    text = 'sku,on_hand,note\nPOT,8,\nBOOK,3,"a \\"cover\\" and\npages,200\nbound"\n'
+    options = {"kind": "set", "occurred_at": "now", "on_error": "skip"}
+    with pytest.raises(AnswerNeeded) as asked:
+        load(text, **options)
+    load(text, **asked.value.questions[0].answers[0].added_to(options))
+    assert {level.sku: level.on_hand for level in shop.iter_levels()} == {"BOOK": 3, "POT": 8}
+
+
+def test_file_that_is_not_from_php_has_only_its_misquoted_line_rejected(load):
+    options = {"occurred_at": "now", "columns": {"layout": ""}, "on_error": "skip"}
+    report = load(FROM_PHP, "set", backslash_escapes=False, **options)
+    assert (report.applied, report.refused, report.questions) == (1, 1, ())
 
 
 def kit(quantity):

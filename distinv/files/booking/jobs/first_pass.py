@@ -131,6 +131,8 @@ class FirstPass:
 
     def _take(self, row: Row) -> None:
         """Parse a row, and store it or hold it back to be added up."""
+        if row.problem == BACKSLASH_QUOTES and self.table.options.backslash_escapes is None:
+            raise _backslash_question(row.line)
         parsed = self._read_row(row)
         if parsed is None:
             return
@@ -177,9 +179,6 @@ class FirstPass:
 
     def _parse(self, row: Row) -> ImportRow:
         """Parse and check a row. Raises NothingToDo or InvalidRequest."""
-        if row.problem == BACKSLASH_QUOTES:
-            escapes = answer(Message("read backslashes as escapes"), backslash_escapes=True)
-            raise asking(Question("backslash_escapes", "", row.problem, (escapes,)))
         if row.problem:
             raise InvalidRequest(row.problem)
         if row.skip:
@@ -376,3 +375,10 @@ class FirstPass:
         if kit := added.pop("components", None):
             first = replace(first, kit=kit, written_parts=row.written_parts)
         return replace(first, item=replace(item, **added))
+
+
+def _backslash_question(line: int) -> AnswerNeeded:
+    """This stops the whole file, because the rest of a misread cell can look like valid lines."""
+    text = Message("line {line}: {cause}", line=line, cause=BACKSLASH_QUOTES)
+    escapes = answer(Message("read backslashes as escapes"), backslash_escapes=True)
+    return asking(Question("backslash_escapes", "", text, (escapes,)))
