@@ -1,11 +1,14 @@
 """A stock list shows the shelf, or what is for sale. The shelf has 10 cups, of which 3 wait."""
 
+from unittest.mock import Mock
+
 import pytest
 from attrs import evolve
 from support.dated_shop import DatedShop, hour
 from support.files.text_imports import TextImporter
 
 from distinv import AnswerNeeded, Layout
+from distinv.files.booking.orders import ordered_before_list
 from distinv.files.reading.rows.systems import systems
 
 EXPORTED = {"occurred_at": hour(10)}
@@ -215,6 +218,47 @@ def test_orders_do_not_ask_after_a_list_that_is_declared_to_show_the_shelf(shop,
     load("set", *AVAILABLE, **AS_STOCK, stock_figures="shelf", **EXPORTED)
     load("orders", *OTHER_ORDERS)
     assert cups(shop) == (7, 3)
+
+
+def test_heading_alone_does_not_replace_a_reference(shop, load):
+    load("set", "SKU,Available,Reference", "CUP,7,January", **AS_STOCK, **EXPORTED)
+    assert [entry.reference for entry in shop.ledger(sku="CUP")] == ["January"]
+
+
+def test_orders_without_dates_ask_only_about_a_recent_list(shop, load):
+    orders = "reference,sku,quantity,status", "1,CUP,3,unshipped"
+    load("set", *AVAILABLE, **AS_STOCK, **EXPORTED)
+    answers_to("ordered_units", load, "orders", *orders)
+    shop.at(15 * 24)
+    load("orders", *orders)
+    assert cups(shop) == (7, 3)
+
+
+def test_orders_read_only_the_lists_since_the_first_new_order(shop, load, monkeypatch):
+    load("orders", *SHOPIFY_ORDERS)
+    load("set", *SHOPIFY_PRODUCTS, occurred_at="now")
+    shop.at(14)
+    read = Mock(wraps=ordered_before_list.full_entries)
+    monkeypatch.setattr(ordered_before_list, "full_entries", read)
+    load("orders", *SHOPIFY_ORDERS, f"#2,paid,unfulfilled,{hour(13).isoformat()},1,CUP")
+    read.assert_called_once_with([])
+    assert cups(shop) == (10, 4)
+
+
+@pytest.mark.parametrize("system", ["eBay", "Amazon"])
+def test_list_that_cannot_show_owed_goods_asks_about_a_shortfall(shop, load, system):
+    products, _ = KNOWN[system]
+    shop.ship({"CUP": 3}, happened=True)
+    _, keep = answers_to("shortfalls", load, "set", *products, occurred_at="now")
+    load("set", *products, occurred_at="now", **keep)
+    assert cups(shop) == (4, 0)
+
+
+@pytest.mark.parametrize("products", [SHOPIFY_PRODUCTS, WOOCOMMERCE_PRODUCTS])
+def test_list_that_lacks_owed_goods_replaces_a_shortfall(shop, load, products):
+    shop.ship({"CUP": 3}, happened=True)
+    load("set", *products, occurred_at="now")
+    assert (shop.available("CUP"), shop.level("CUP").shortfall) == (7, 0)
 
 
 def test_own_export_always_shows_the_shelf(shop, load, tmp_path):

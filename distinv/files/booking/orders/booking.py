@@ -304,9 +304,11 @@ class OrderBooking:
         if plan.is_settled and not has_returns and not self._reserver.may_convert(order):
             self._job.settle(order, plan)
             self.sightings.note(plan)
+            return
+        self.before_list.note(order)
         # `_sales` are sent without another look at the ledger, which is safe only for an order that
         # has no entries and takes nothing back.
-        elif shortcut is None:
+        if shortcut is None:
             self._others.append(order)
         elif self._job.accept_or_reject(order, plan):
             self._reserved_lines += plan.reserving.growth if plan.reserving else 0

@@ -27,7 +27,7 @@ from distinv.files.booking.orders.order import FileOrder, OrderPlan
 from distinv.files.booking.stock.for_sale_lists import ANY_LIST, record_as_listed
 from distinv.files.questions import answer, asking
 from distinv.files.reading.rows.import_rows import key_of
-from distinv.files.reading.rows.spans import OPEN
+from distinv.files.reading.rows.spans import OPEN, USUAL_WAIT_US
 from distinv.files.reading.rows.systems import ForSale, systems
 from distinv.files.reading.rows.table import Table
 from distinv.inventory.protocol.commands import Adjust, LineRow, Metadata, Operation
@@ -66,6 +66,19 @@ class OrdersBeforeList:
         self._lacking: Counter[_OrderLine] = Counter()
         self._listed_us: dict[str, int] = {}
         """The time of the list that has, or gets, the units of each order."""
+        self._first_ordered_us = OPEN
+        """The earliest time of a new order. The lists before it can be many, and do not matter."""
+
+    def note(self, order: FileOrder) -> None:
+        """Call this for each order that may need a command, before `ask`."""
+        if not self._job.ledger.has(order.reference):
+            self._first_ordered_us = min(self._first_ordered_us, self._ordered_us(order))
+
+    def _ordered_us(self, order: FileOrder) -> int:
+        """An order without a date counts as recent, or the question would never stop."""
+        return (
+            self._job.shipping.ordered_us(order) or self._table.dates.spans.now_us - USUAL_WAIT_US
+        )
 
     async def ask(self, plans: Plans, answered: Mapping[LevelKey, LatestCount]) -> None:
         """Raise AnswerNeeded if orders precede a list. `answered` dates the undated lists."""
@@ -74,6 +87,8 @@ class OrdersBeforeList:
         if choice == "ignore" or not (shipping.places_sales or shipping.may_show_waiting):
             return
         if self._backend.is_partitioned:  # No order waits there.
+            return
+        if self._first_ordered_us == OPEN:
             return
         await self._find_figures(answered)
         if not self._figures:
@@ -95,7 +110,7 @@ class OrdersBeforeList:
         rules = {rule.reference: rule for rule in [*own, ANY_LIST]}
         found = []
         for name in rules:
-            found += await brief_entries_since(backend, shipping.first_ordered_us, reference=name)
+            found += await brief_entries_since(backend, self._first_ordered_us, reference=name)
         entries = [entry for entry in full_entries(found) if entry.kind == "set_on_hand"]
         if not entries:
             return
@@ -125,7 +140,7 @@ class OrdersBeforeList:
         for order, plan in plans():
             if self._job.ledger.has(order.reference):
                 continue  # The list has allowed for it, or an earlier import has asked.
-            ordered_us = self._job.shipping.ordered_us(order)
+            ordered_us = self._ordered_us(order)
             for level, units, left_us in self._departures(plan):
                 figure = self._figures.get(level)
                 if not figure or not ordered_us <= figure.time_us <= left_us:

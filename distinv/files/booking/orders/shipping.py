@@ -302,12 +302,6 @@ class Shipping:
         ordered = self._order_date(order)
         return ordered.start_us if ordered else 0
 
-    @property
-    def first_ordered_us(self) -> int:
-        """The earliest date of an order in the file, or 0 without dates."""
-        spans = self._ordered.spans.values() if self._ordered else ()
-        return min([span.start_us for span in spans], default=0)
-
     def _order_date(self, order: FileOrder) -> Span | None:
         if self._ordered is None:
             return None

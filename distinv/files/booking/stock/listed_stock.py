@@ -72,8 +72,9 @@ class ListedStock:
         self._is_for_sale = self._for_sale is not None and layout.stock_figures is not None
         """Without this, `_for_sale` rests only on a heading such as `Available`."""
         self._subtracted = SubtractedOrders(table.options, self._for_sale)
-        # Figures of what is for sale already lack the goods that are owed.
-        self._shortfalls = "clear" if self._is_for_sale else table.options.shortfalls
+        self._shortfalls = table.options.shortfalls
+        if self._for_sale and self._for_sale.lacks_owed_goods:
+            self._shortfalls = "clear"
         self._owed: dict[LevelKey, int] = {}
         """The shortfalls that are kept."""
         self.notes: dict[str, None] = {}
@@ -101,6 +102,8 @@ class ListedStock:
         waiting = self._subtracted.units_missing_from(row)
         if waiting:
             self.notes[_WAITING_ADDED] = None
+        if not self._is_for_sale:  # A mere guess must not replace the file's own reference.
+            reference = row.about.reference or reference
         about = replace(row.about, reference=reference)
         return replace(row, quantity=row.quantity + waiting, about=about)
 

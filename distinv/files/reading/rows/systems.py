@@ -78,6 +78,8 @@ class ForSale:
     """The reference of the list's figures, by which a later import of orders finds them."""
     orders: str | None
     """The name of the format of those orders. It is "" for unknown formats, and None for all."""
+    lacks_owed_goods: bool = False
+    """Whether the shop's figures go below 0, so that such a list replaces any shortfall."""
 
 
 @frozen(kw_only=True)
