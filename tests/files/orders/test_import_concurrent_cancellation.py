@@ -58,6 +58,13 @@ def test_older_file_asks_about_an_order_that_was_cancelled_meanwhile(shop, overt
     assert shop.stock() == (20, 0)
 
 
+def test_cancellation_is_recorded_for_a_sale_that_became_a_waiting_order_meanwhile(shop, overtake):
+    shop.load(PLAIN, "1,MUG,3,sold")
+    report = overtake(CANCELLED, by=WAITING)
+    assert (report.errors, report.applied, shop.stock()) == ((), 1, (20, 0))
+    assert [question.kind for question in shop.questions(PLAIN, WAITING)] == ["changed_order"]
+
+
 def test_cancellation_asks_about_an_order_that_was_shipped_meanwhile(shop, overtake):
     report = overtake(CANCELLED, by="1,MUG,3,shipped")
     assert [question.kind for question in report.questions] == ["came_back"]

@@ -245,6 +245,13 @@ class OrderBooking:
         if self._cancelled:
             self._job.first_pass.notes[RECORDS_CANCELLATIONS] = None
 
+    def _add_late_cancellations(self) -> None:
+        """Add the cancelled orders whose sale another import has turned into a reservation."""
+        known = {order.reference for order in self._cancelled}
+        others = [order for order in self._others if order.reference not in known]
+        self._cancelled += filter(self._planner.is_unrecorded_cancellation, others)
+        self._prepare_cancellations()
+
     def _warn_unrecorded(self, cause: str) -> None:
         """Report that cancellations are not recorded. The stock is right, so this is no error."""
         notes = self._job.first_pass.notes
@@ -425,6 +432,7 @@ class OrderBooking:
         await self.sightings.send(self._sender)
         await self._send_orders(show, skip=skip)
         await self.before_list.record_as_seen()
+        self._add_late_cancellations()
         # The entries of 0 units move no stock, so their rejection is only a warning. An import that
         # a rejected line has stopped does not send them.
         if self._cancelled and (skip or not job.tally.rejected):

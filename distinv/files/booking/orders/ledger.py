@@ -220,10 +220,20 @@ class BookedOrders:
         # Nothing can be booked under an invalid reference, and the query would be rejected.
         valid = sorted({each for each in references if is_text(each, LIMITS.reference_chars, 1)})
         for part in batched(valid, _REFERENCES_MAX):
-            await self.reservations.refresh(part)
-            searches = [self._start_rereading(reference) for reference in part]
-            await self._add(await search_each(self._backend, searches))
+            early = {each: len(self._entries[each]) for each in filter(self.is_sold_early, part)}
+            await self._reread(part)
+            # Another import may have turned such a sale into the order's first reservation.
+            changed = [each for each in early if len(self._entries.get(each, ())) > early[each]]
+            for reference in changed:
+                self.reservations.watch(reference)
+            if changed:
+                await self._reread(changed)
         await self._load_undos()
+
+    async def _reread(self, references: Sequence[str]) -> None:
+        await self.reservations.refresh(references)
+        searches = [self._start_rereading(reference) for reference in references]
+        await self._add(await search_each(self._backend, searches))
 
     def _start_rereading(self, reference: str) -> dict[str, Any]:
         """Forget the entries of a reference that are to be read again, and return their search."""
