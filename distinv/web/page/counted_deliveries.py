@@ -14,7 +14,7 @@ from distinv.api import paging, query_builders
 from distinv.api.backend import Backend, backend_of
 from distinv.api.history.counts import LatestCount, latest_counts
 from distinv.api.history.names import is_count
-from distinv.model import Incoming, datetime_of
+from distinv.model import Count, Incoming, datetime_of
 from distinv.web.page.visit import Visit
 
 ANSWER_FIELD = "counted"
@@ -54,6 +54,19 @@ async def count_with_surplus(
     if not found:
         return None
     return CountWithSurplus(min(found.values()), list(found))
+
+
+async def records_of_surplus(visit: Visit, count: Count) -> list[str]:
+    """Return the references of the open records that may explain a stocktake's surplus."""
+    found = [line.sku for line in count.lines if line.variance > 0 and not line.superseded]
+    skus = {sku for sku in found if visit.stock.copy.level(sku, count.location).incoming}
+    if not skus:
+        return []
+    return [
+        record.reference
+        async for record in visit.client.iter_incoming(location=count.location)
+        if any(line.outstanding and line.sku in skus for line in record.lines)
+    ]
 
 
 async def _time_of_surplus(

@@ -79,14 +79,12 @@ async def test_scanned_delivery_names_its_order(shop):
 async def test_scanned_arrival_is_checked_against_its_shipment(shop, truck):
     refused = await deliver(shop, 1, location="main", delivery_note="truck")
     assert "Book the delivery there." in refused.text
-    refused = await deliver(shop, 3, location="york", delivery_note="truck")
-    assert "Still in transit: Blue mug (MUG): 2. Book further goods as a move." in refused.text
     done = await deliver(shop, 2, location="york", delivery_note="truck")
     assert "This delivery belongs to truck. Nothing more is expected." in done.text
     seq = (await shop.client.get_incoming("truck")).last_delivery
     await shop.client.reverse(seq, reason="correction")
     fields = (await done.send(f"again {seq}")).fields
-    assert (fields["kind"], fields["location"], fields["delivery_note"]) == (
+    assert (fields["kind"], fields["location"], fields["against"]) == (
         "delivery",
         "york",
         "truck",

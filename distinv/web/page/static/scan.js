@@ -66,6 +66,10 @@ class ScanScreen {
       if (!hasLines(stored) && chosen !== (stored.chosen ?? "")) {
         stored.fields = withFields(stored.fields, { location: this.form.elements.location.value });
       }
+      // A record's link "Receive" chooses its delivery, unless another list is under way.
+      if (!hasLines(stored) && this.form.elements.against.value) {
+        stored.fields = withFields(stored.fields, this.settings());
+      }
       this.open({ ...stored, steps: stored.steps.filter((step) => !step.isRestore) });
       this.followList();
       if (!isFromAddress) this.draft.steps.push(...givenCodes.map((field) => ({ code: field.value })));
@@ -166,6 +170,7 @@ class ScanScreen {
 
   showSettings(fields) {
     const values = new URLSearchParams(fields);
+    this.offerRecord(values.get("against"));
     for (const field of this.settingFields()) {
       if (field.name === "kind") this.showKind(values.get("kind"));
       else field.value = values.get(field.name) || "";
@@ -173,6 +178,14 @@ class ScanScreen {
     }
     this.offerDestinations(); // The stored destination may be empty, or no longer on offer.
     if (values.get("arrived_at")) this.form.querySelector(".when").open = true;
+  }
+
+  // A list keeps its order or shipment, even if the server could not list that one.
+  offerRecord(reference) {
+    const field = this.form.elements.against;
+    if (!reference) return;
+    if (![...field.options].some((option) => option.value === reference)) field.add(new Option(reference, reference));
+    field.closest("label").hidden = false;
   }
 
   // Changes the tab, the visible settings, the button and the submitted kind, all at once.
@@ -211,8 +224,8 @@ class ScanScreen {
     if (!source.options) return; // There is only one location.
     const chosen = destination.value;
     const prompts = [...destination.options].filter((option) => !option.value);
-    const others = [...source.options].filter((option) => option.value && !option.selected);
-    const options = others.map(({ text, value }) => new Option(text, value, false, value === chosen));
+    const others = JSON.parse(this.form.dataset.destinations).filter((name) => name !== source.value);
+    const options = others.map((name) => new Option(name, name, false, name === chosen));
     if (options.length > 1) options.unshift(...prompts);
     destination.replaceChildren(...options);
   }
@@ -335,6 +348,8 @@ class ScanScreen {
     const parts = [this.form.querySelector(".tabs [aria-current=true]").textContent];
     if (settings.kind === "move") parts.push(`${settings.location} → ${settings.destination}`);
     else if (byId("location-label")) parts.push(settings.location);
+    const record = this.form.elements.against.selectedOptions[0];
+    if (settings.kind === "delivery" && settings.against) parts.push(record.text);
     if (settings.kind !== "delivery" && settings.reference) parts.push(settings.reference);
     if (settings.arrived_at) parts.push(localTime(new Date(settings.arrived_at)));
     const goods = [...this.draft.lines, ...scanRows(this.draft).map(describeRow)];
@@ -483,7 +498,8 @@ class ScanScreen {
   }
 
   clearLines() {
-    for (const part of this.form.querySelectorAll("#draft-lines li, #collected details, #finish-draft span")) part.remove();
+    const parts = "#draft-lines li, #collected details, #counted-question, #differences, #shipment, #finish-draft span";
+    for (const part of this.form.querySelectorAll(parts)) part.remove();
   }
 
   clearNotices() {
