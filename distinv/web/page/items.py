@@ -11,6 +11,7 @@ from distinv.errors import DistinvError, Unavailable
 from distinv.model import TRANSIT, Incoming, Item, LedgerEntry
 from distinv.web.page import header
 from distinv.web.page.chart import curve_of
+from distinv.web.page.deliveries import Delivery
 from distinv.web.page.kits import in_parts, kits_with
 from distinv.web.page.language import FormError
 from distinv.web.page.movements import EntryWithUnit, ItemPageRow, movements_of, newest_rows
@@ -38,7 +39,7 @@ def routes() -> list[PageRoute]:
     ]
 
 
-async def _show(visit: Visit) -> Response:
+async def _show(visit: Visit, delivery: Delivery | None = None) -> Response:
     copy, item = visit.stock.copy, visit.stock.get_item(visit.query.get("sku", ""))
     levels = copy.levels(item.sku)
     here = stock_of(copy, item, visit.location)
@@ -75,6 +76,7 @@ async def _show(visit: Visit) -> Response:
     return visit.render(
         "article",
         item=item,
+        delivery=delivery,
         stocks=stocks,
         here=here,
         part_stocks=part_stocks,
@@ -122,13 +124,27 @@ async def _move(visit: Visit, sku: str, quantity: int, location: str) -> Respons
     form = visit.form
     if not quantity:
         raise FormError(_("Enter a quantity above 0."))
-    adjusts = form.get("action") == "adjust"
-    if adjusts and form.get("direction") != "add":
+    if form.get("action") != "adjust":
+        return await _receive(visit, sku, quantity, location)
+    if form.get("direction") != "add":
         quantity = -quantity
-    command = visit.client.adjust if adjusts else visit.client.receive
-    send = partial(command, {sku: quantity}, location=location, note=form.get("note"))
+    send = partial(visit.client.adjust, {sku: quantity}, location=location, note=form.get("note"))
     moved = in_parts(visit.stock.copy, {sku: quantity})
     booked = await header.book(visit, send, form.get("key") or new_key(), moved, [location])
+    return await booked.show(visit, "/ui/article", sku=sku)
+
+
+async def _receive(visit: Visit, sku: str, quantity: int, location: str) -> Response:
+    """Book a delivery. If the item is expected, the form returns and asks for the record."""
+    delivery = Delivery.of(visit, visit.form, location, {sku: quantity}, header.reference(visit))
+    time = header.time(visit)
+    if time is not None:
+        await visit.clock.synchronize(visit.client)
+    try:
+        booked = await delivery.book(visit.form.get("key") or new_key(), time)
+    except (DistinvError, FormError) as error:
+        visit.fail(error)
+        return await _show(visit, delivery)
     return await booked.show(visit, "/ui/article", sku=sku)
 
 
