@@ -9,7 +9,15 @@ COLUMNS: dict[str, tuple[str, ...]] = {
 """Columns of each kind of export. Their values depend only on the inventory's contents, not on
 which cluster holds it.
 """
-DETAIL_COLUMNS = ("barcode", "reorder_point", "components")
+DETAIL_COLUMNS = (
+    "barcode",
+    "reorder_point",
+    "components",
+    "reorder_up_to",
+    "reorder_multiple",
+    "reorder_location",
+    "supplier",
+)
 """Columns at the end of an export of items. A plain file has each only if an item needs it."""
 SPREADSHEET_COLUMNS = ("sku", "name", "location", "on_hand", "unit")
 """Columns of a levels export for spreadsheets, where quantities are given in the item's unit."""
