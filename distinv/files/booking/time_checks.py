@@ -45,7 +45,7 @@ class TimeChecks:
         table = self._table
         job = self._job
         booking = self._booking
-        if not self._may_book or table.kind == "items":
+        if not self._may_book or table.kind in ("items", "expect"):
             return
         if isinstance(booking, OrderBooking):
             await begin_undated_sales(backend, table, job.spooled_rows())

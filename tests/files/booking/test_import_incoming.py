@@ -283,3 +283,219 @@ def test_report_and_past_levels_follow_the_goods_in_transit(shop, tmp_path):
         "north": ["0", "8", "0", "8"],
         TRANSIT: ["0", "2", "-2", "0"],
     }
+
+
+def asked(deliver, *rows, **options):
+    with pytest.raises(AnswerNeeded) as raised:
+        deliver(*rows, **options)
+    return raised.value.questions[0]
+
+
+def offered(question):
+    return [answer.options["against"] for answer in question.answers]
+
+
+def test_note_without_a_record_is_offered_the_best_overlap_first(shop, expected, deliver):
+    shop.expect({"MUG": 1}, reference="PO-1")
+    shop.expect({"MUG": 9, "CUP": 9}, reference="PO-2")
+    shop.expect({"TEA": 9}, reference="PO-3")
+    assert offered(asked(deliver, "77,MUG,3", "77,CUP,1")) == ["PO-2", "PO-1", "auto", "none"]
+    assert offered(asked(deliver, "77,MUG,10", "77,CUP,4"))[:2] == ["PO-2", "R-1"]
+    assert deliver("77,MUG,3", against="none").layout.against is None
+    assert received(shop, "PO-1") == received(shop, "PO-2") == {}
+
+
+@pytest.mark.parametrize("batch_rows", [1, 500])
+@pytest.mark.parametrize("import_id", [None, "monday"])
+@pytest.mark.parametrize("number", ["77", ""])
+def test_delivery_with_against_is_recognized_without_it(
+    shop, expected, deliver, monkeypatch, batch_rows, import_id, number
+):
+    monkeypatch.setattr(batching, "BATCH_ROWS", batch_rows)
+    rows = f"{number},MUG,6", f"{number},CUP,4"
+    report = deliver(*rows, against="R-1", import_id=import_id)
+    assert report.incoming[0].lines == shop.get_incoming("R-1").lines
+    assert report.layout.against is None
+    for against in None, "R-1", "auto":
+        assert deliver(*rows, against=against, import_id=import_id).replayed == 2
+    assert stock(shop) == received(shop) == {"MUG": 6, "CUP": 4}
+    shop.undo_import(report.import_id)
+    assert stock(shop) == received(shop) == {}
+
+
+def test_further_notes_with_against_are_no_goods_by_hand(shop, expected, deliver):
+    for row in "71,MUG,3", "72,CUP,1", "73,MUG,5":
+        deliver(row, against="R-1")
+    assert received(shop) == {"MUG": 8, "CUP": 1}
+    shop.receive({"CUP": 2}, against="R-1")
+    assert asked(deliver, "74,CUP,2", against="R-1").subject == "R-1"
+
+
+@pytest.mark.parametrize("number", ["77", ""])
+def test_replacement_keeps_against_unless_it_names_another(shop, expected, deliver, number):
+    shop.expect({"MUG": 20}, reference="PO-2")
+    first = deliver(f"{number},MUG,10", f"{number},CUP,4", against="R-1")
+    second = deliver(f"{number},MUG,7", replaces=first.import_id)
+    assert stock(shop) == received(shop) == {"MUG": 7}
+    deliver(f"{number},MUG,8", replaces=second.import_id, against="PO-2")
+    assert (received(shop), received(shop, "PO-2")) == ({}, {"MUG": 8})
+
+
+@pytest.mark.parametrize("against", [None, "none", "auto", "PO-2"])
+def test_note_with_against_is_never_a_negative_difference(shop, deliver, against):
+    shop.expect({"MUG": 20}, reference="PO-2")
+    deliver("77,MUG,10", against="PO-2")
+    with pytest.raises(InvalidRequest, match="cannot be reduced"):
+        deliver("77,MUG,8", repeated_file="replace", against=against)
+    assert received(shop, "PO-2") == {"MUG": 10}
+
+
+def test_against_wins_over_a_suppliers_number(shop, deliver):
+    shop.expect({"MUG": 5}, reference="77", location="north")
+    shop.expect({"MUG": 5}, reference="PO-2")
+    deliver("77,MUG,5", against="PO-2")
+    assert (received(shop, "77"), received(shop, "PO-2")) == ({}, {"MUG": 5})
+
+
+def test_auto_takes_the_only_fitting_record_and_is_saved(shop, deliver, tmp_path):
+    shop.expect({"MUG": 5}, reference="PO-1")
+    shop.expect({"TEA": 5}, reference="PO-2")
+    shop.expect({"TEA": 5}, reference="PO-3")
+    report = deliver("71,MUG,3", "72,TEA,1", "73,MUG,3", against="auto")
+    assert [received(shop, name) for name in ("PO-1", "PO-2", "PO-3")] == [{"MUG": 3}, {}, {}]
+    assert "the delivery '72' has no order or shipment" in report.notes
+    report.layout.save(tmp_path / "layout.toml")
+    deliver("74,MUG,2", layout=tmp_path / "layout.toml")
+    assert shop.get_incoming("PO-1").state == "received"
+
+
+@pytest.mark.parametrize(("choice", "mugs"), [("skip", 10), ("book", 20)])
+def test_note_that_equals_a_record_finished_by_hand(shop, expected, deliver, choice, mugs):
+    shop.receive({"MUG": 10}, against="R-1")
+    shop.receive({"CUP": 4}, against="R-1")
+    options = {"headings": "delivery note,sku,quantity,location"}
+    rows = "77,MUG,10,north", "77,CUP,4,north"
+    assert asked(deliver, rows[1], **options).subject == "R-1"
+    assert asked(deliver, *rows, against="auto", **options).subject == "R-1"
+    assert deliver("77,MUG,9,north", dry_run=True, **options).outcome == "previewed"
+    deliver(*rows, documents={"R-1": choice}, **options)
+    assert stock(shop)["MUG"] == mugs
+
+
+def test_column_against_splits_a_note(shop, expected, deliver):
+    shop.expect({"MUG": 5}, reference="PO-2")
+    options = {"headings": "delivery note,sku,quantity,against"}
+    assert deliver("77,MUG,1,PO-9", dry_run=True, **options).refused == 1
+    rows = "77,MUG,6,R-1", "77,MUG,2,PO-2", "77,MUG,1,none"
+    report = deliver(*rows, **options)
+    assert deliver(*rows, **options).replayed == 3
+    assert (received(shop), received(shop, "PO-2")) == ({"MUG": 6}, {"MUG": 2})
+    assert stock(shop) == {"MUG": 6}
+    assert not shop.undo_import(report.import_id).remaining
+    assert received(shop) == received(shop, "PO-2") == {}
+
+
+@pytest.mark.parametrize(
+    ("title", "number"),
+    [
+        ("Purchase order PO-7", "PO-7"),
+        ("Order confirmation OC-5531", "OC-5531"),
+        ("PURCHASE ORDER 7", "7"),
+        ("Bestellung Nr. B2027/14 - Tonwerk", "B2027/14"),
+    ],
+)
+def test_title_of_an_order_offers_to_expect_it(shop, deliver, tmp_path, title, number):
+    question = asked(deliver, "TEA,5", headings=f"{title}\n\nsku,quantity")
+    shop.import_file(tmp_path / "note.csv", **question.answers[0].options)
+    assert shop.get_incoming(number).lines[0].outstanding == 5
+    assert shop.available("TEA") == 0
+
+
+@pytest.mark.parametrize("heading", ["Expected delivery", "Due date", "Liefertermin"])
+def test_future_delivery_dates_are_asked_about(shop, deliver, heading):
+    today = datetime.now(UTC).date()
+    options = {"headings": f"sku,quantity,{heading}"}
+    row = f"TEA,5,{today + timedelta(days=9)}"
+    expect, arrived = asked(deliver, row, **options).answers
+    assert expect.options == {"kind": "expect"}
+    assert not deliver(row, f"MUG,1,{today - timedelta(days=2)}", dry_run=True, **options).refused
+    assert deliver(row, **options, **arrived.options).applied == 1
+
+
+@pytest.mark.parametrize("heading", ["Best before", "Expiry date", "Payment due"])
+def test_future_dates_of_expiry_or_payment_do_not_count(deliver, heading):
+    day = datetime.now(UTC).date() + timedelta(days=30)
+    assert deliver(f"TEA,5,{day}", headings=f"sku,quantity,{heading}").applied == 1
+
+
+def test_expect_records_each_order_once_and_asks_before_a_change(shop, tmp_path):
+    def order(*rows, **options):
+        path = tmp_path / "orders.csv"
+        path.write_text("\n".join(["PO number,sku,quantity,location,Supplier,Due date", *rows]))
+        return shop.import_file(path, kind="expect", **options)
+
+    rows = "PO-1,MUG,5,north,Clay,2031-02-01", "PO-1,CUP,2,north,Clay,", "PO-2,TEA,1,north,,"
+    assert order(*rows, dry_run=True).outcome == "previewed"
+    assert not shop.list_incoming().items
+    assert order(*rows).applied == order(*rows).replayed == 3
+    first = shop.get_incoming("PO-1")
+    assert (first.location, first.supplier, str(first.due)) == ("north", "Clay", "2031-02-01")
+    assert asked(order, "PO-1,MUG,6,,,").subject == "PO-1"
+    for choice, units in ("skip", [2, 5]), ("book", [2, 6]), ("replace", [6]):
+        order("PO-1,MUG,6,,,", documents={"PO-1": choice})
+        assert sorted(line.expected for line in shop.get_incoming("PO-1").lines) == units
+    for wrong in ",MUG,1,,,", "PO-3,MUG,-1,,,", "PO-3,MUG,1,,,soon", "PO-3,JUG,1,,,":
+        assert order(wrong, on_error="skip").refused == 1
+    assert stock(shop) == {}
+
+
+def rules(shop):
+    found = [each for place in (None, "north") for each in shop.list_reorders(location=place)]
+    return [(e.sku, e.location, e.reorder_point, e.up_to, e.multiple) for e in found]
+
+
+RULE_HEADINGS = "sku,reorder_point,reorder_up_to,reorder_multiple,reorder_location,Supplier\n"
+
+
+def test_list_of_items_sets_reorder_rules_and_suppliers_and_is_undone(shop, tmp_path):
+    shop.put_item("MUG", attributes={"color": "red"})
+    shop.set_reorder_point("CUP", 2, location="north", multiple=3)
+    shop.set_reorder_point("MUG", 1)
+    before = rules(shop)
+    path = tmp_path / "items.csv"
+    path.write_text(RULE_HEADINGS + "MUG,5,20,6,,Clay\nMUG,1,,,north,\nCUP,4,8,,north,\nJUG,1,2,,,")
+    report = shop.import_file(path, kind="items")
+    assert rules(shop) == [
+        ("JUG", None, 1, 2, 1),
+        ("MUG", None, 5, 20, 6),
+        ("CUP", "north", 4, 8, 3),
+        ("MUG", "north", 1, None, 1),
+    ]
+    assert shop.get_item("MUG").attributes == {"color": "red", "supplier": "Clay"}
+    assert not shop.undo_import(report.import_id).remaining
+    assert rules(shop) == before
+    assert shop.get_item("MUG").attributes == {"color": "red"}
+    assert "JUG" not in [item.sku for item in shop.list_items()]
+
+
+@pytest.mark.parametrize("row", ["MUG,5,4,,,", "MUG,,9,,,", "MUG,5,,0,,", "MUG,5,,,south,"])
+def test_invalid_reorder_rule_rejects_its_line(shop, tmp_path, row):
+    path = tmp_path / "items.csv"
+    path.write_text(RULE_HEADINGS + row)
+    assert shop.import_file(path, kind="items", dry_run=True).refused == 1
+
+
+@pytest.mark.parametrize("name", ["items.csv", "items.jsonl", "items.xlsx"])
+def test_export_of_reorder_rules_imports_again_unchanged(shop, tmp_path, name):
+    shop.put_item("RICE", name="Rice", unit="kg", scale=3, attributes={"supplier": "Mill"})
+    shop.set_reorder_point("RICE", 1500, up_to=9000, multiple=2500)
+    shop.set_reorder_point("RICE", 500, location="north", multiple=250)
+    shop.set_reorder_point("MUG", 3, location="north")
+    shop.export(tmp_path / name, what="items")
+    before = rules(shop)
+    with InventoryStore() as copy:
+        for store in shop, copy:
+            store.import_file(tmp_path / name, kind="items")
+            assert rules(store) == before
+            rice = store.get_item("RICE")
+            assert (rice.name, rice.attributes) == ("Rice", {"supplier": "Mill"})

@@ -75,7 +75,7 @@ class Deliveries:
         self.replaced: Sequence[BookedRow] = ()
         """The rows of the import that the file replaces, oldest first. Set them before `choose`."""
         self._part_of = import_completed_by(table)
-        self._booked: list[BookedRow] = []
+        self.booked: list[BookedRow] = []
 
     def _with_keys(
         self, rows: Iterable[ImportRow], reference: str
@@ -133,7 +133,7 @@ class Deliveries:
         # The keys come first, so that the ledger has all rows of the batches that count as sent.
         sent = await sent_batches(backend, last.import_id, batches)
         await self._load(samples, attempts)
-        own = [row for row in self._booked if row.mark.import_id == last.import_id]
+        own = [row for row in self.booked if row.mark.import_id == last.import_id]
         is_hidden = bool(last.expired) or self._lacks_rows(own, sent.values())
         retry = self.as_new()
         unsent: set[int] = set()
@@ -216,7 +216,7 @@ class Deliveries:
 
     def levels_of(self, import_id: str) -> set[LevelKey]:
         """Return the levels that an import has booked. Call `choose` first."""
-        return {row.level for row in self._booked if row.mark.import_id == import_id}
+        return {row.level for row in self.booked if row.mark.import_id == import_id}
 
     def _lacks_rows(self, own: Sequence[BookedRow], receipts: Iterable[Receipt | None]) -> bool:
         """Return whether some batches are from release 1.1, archived, reversed, or too old."""
@@ -288,7 +288,7 @@ class Deliveries:
         entries += await screen.entries_in(backend, recent)
         rows = with_parts(await rows_in(backend, list(dict.fromkeys(entries))), self._kits)
         source = self._table.options.source_name
-        self._booked = [row for row in rows if row.mark.document.source == source]
+        self.booked = [row for row in rows if row.mark.document.source == source]
 
     async def _samples(self) -> list[LedgerEntry]:
         """Return the latest entries of this kind for a few of the file's items."""
@@ -324,7 +324,7 @@ class Deliveries:
         table = self._table
         shelf = Shelf(chosen.import_id)
         numbers = {new.number for new in self._documents if new.number}
-        for row in self._booked:
+        for row in self.booked:
             entry = row.entry
             number = "" if entry.reference == UNNUMBERED else entry.reference or ""
             # The correction of a delivery is an adjustment that names the delivery's origin.

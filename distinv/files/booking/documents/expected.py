@@ -1,22 +1,25 @@
-"""Match the notes of an imported delivery with the purchase orders and shipments that they name.
+"""Match the notes of an imported delivery with purchase orders and shipments.
 
-A *note* is the rows with one reference. The servers would match each of its operations on its own,
-but a note belongs to its record as a whole, however many batches it has.
+A *note* is the rows with one reference, and one value in the column `against`. The servers would
+match each operation on its own, but a note belongs to its record as a whole, however many batches
+it has.
 """
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Sequence
-from contextlib import suppress
+from collections.abc import Collection, Iterable, Sequence
 from functools import partial
-
-from attrs import evolve
+from typing import NamedTuple
 
 from distinv._util.messages import Message, join_messages
 from distinv.api import query_builders
-from distinv.api.arguments import as_happened
+from distinv.api.arguments import as_happened, time_us_of
 from distinv.api.backend import Backend
-from distinv.errors import InvalidRequest, QuantityExceeded, UnknownIncoming, VersionMismatch
+from distinv.api.history.latest import entries_at
+from distinv.errors import InvalidRequest, QuantityExceeded, UnknownIncoming
+from distinv.files.booking.documents import records
+from distinv.files.booking.documents.attempts import sent_batches
 from distinv.files.booking.documents.plan import Plan
+from distinv.files.booking.documents.records import after_receiving, surplus_of, units_of
 from distinv.files.booking.history.booked_rows import BookedRow, entries_of, rows_in
 from distinv.files.booking.history.marks import UNNUMBERED
 from distinv.files.booking.report.tally import Tally
@@ -24,100 +27,285 @@ from distinv.files.booking.stock.names import ignoring
 from distinv.files.questions import answer, asking
 from distinv.files.reading.rows.import_rows import ImportRow
 from distinv.files.reading.rows.table import Table
-from distinv.inventory.protocol.commands import Metadata, Operation, Receive, ReceiveAgainst
+from distinv.import_options import ANY_RECORD, NO_RECORD
+from distinv.inventory.protocol.commands import Operation, Receive, ReceiveAgainst
 from distinv.inventory.protocol.reasons import TRANSFER, meaning_of
 from distinv.model import MAIN, Incoming, Question
+
+_ENTERED = Message("whose goods were already entered")
+_SKIP = Message("skip them, because they are already booked")
+
+
+class _Note(NamedTuple):
+    number: str
+    against: str
+    """The value in the column `against`."""
+
+
+type _Notes = dict[_Note, list[ImportRow]]
 
 
 class ExpectedGoods:
     """Call `find` with all rows, and later `check` with those that are still to be booked."""
 
-    def __init__(self, backend: Backend, table: Table, tally: Tally, reference: str) -> None:
-        """`reference` is that of the rows that state none."""
+    def __init__(
+        self,
+        backend: Backend,
+        table: Table,
+        tally: Tally,
+        reference: str,
+        replaced: Sequence[BookedRow],
+    ) -> None:
+        """`reference` is that of the rows that state none. The `replaced` rows will be undone."""
         self._backend = backend
         self._table = table
         self._tally = tally
         self._reference = reference or UNNUMBERED
+        self._replaced = replaced
+        self._against = table.options.against
         self._answers = table.options.documents or {}
+        self._has_records = False
         self.records: dict[str, Incoming] = {}
+        """The records that have been looked up, as if the replaced rows were undone."""
+        self._matches: dict[_Note, str] = {}
+        self._earlier: list[BookedRow] = []
+        """The booked rows with the numbers of unmatched notes, or from this very file."""
+        self._recalled: set[_Note] = set()
+        """The notes that have the record of such rows, so that a repetition has their location."""
         self._orders_with_surplus: set[str] = set()
+        self.outcomes: list[Incoming] = []
+        """The records as the import leaves them."""
 
-    def _name_of(self, about: Metadata) -> str:
-        """Return the name of a row's note, or "" if it is no delivery, such as a return."""
-        is_delivery = meaning_of(about.reason) in ("", TRANSFER)
-        return (about.reference or self._reference) if is_delivery else ""
+    def _note_of(self, row: ImportRow) -> _Note | None:
+        """Return a row's note, or None if it is no delivery, such as a return."""
+        if meaning_of(row.about.reason) not in ("", TRANSFER):
+            return None
+        return _Note(row.about.reference or self._reference, row.against)
 
-    def _notes(self, rows: Iterable[ImportRow]) -> dict[str, list[ImportRow]]:
+    def _notes(self, rows: Iterable[ImportRow]) -> _Notes:
         notes = defaultdict(list)
         for row in rows:
-            if name := self._name_of(row.about):
-                notes[name].append(row)
+            if note := self._note_of(row):
+                notes[note].append(row)
         return notes
 
-    async def find(self, rows: Iterable[ImportRow]) -> None:
-        """Find each note's record, which has one of its items. Skip notes as the user has said."""
-        if not await _has_records(self._backend):
-            return
-        notes = await self._backend.run_blocking(partial(self._notes, rows))
-        for record in filter(None, await self._backend.run_each(_record_named, list(notes))):
-            note = notes[record.reference]
-            if {row.sku for row in note}.isdisjoint(line.sku for line in record.lines):
-                continue
-            self.records[record.reference] = record
-            if self._answers.get(record.reference) == "skip":
-                for row in note:
-                    self._tally.ignore(row.line, Message("whose goods were already entered"))
-
-    def assume_undone(self, replaced: Iterable[BookedRow]) -> None:
-        """Take the rows of an import that is about to be undone off their records."""
-        units: Counter[tuple[str | None, str]] = Counter()
-        for row in replaced:
-            units[row.entry.reference, row.entry.sku] += row.units
-        for name, record in self.records.items():
-            lines = []
-            for line in record.lines:
-                received = max(0, line.received - units[name, line.sku])
-                outstanding = 0 if record.state == "closed" else max(0, line.expected - received)
-                lines.append(evolve(line, received=received, outstanding=outstanding))
-            self.records[name] = evolve(record, lines=tuple(lines))
+    def _unmatched(self, notes: _Notes) -> _Notes:
+        """Return the notes that have no record, and about which the caller has not decided."""
+        if self._against not in (None, ANY_RECORD):
+            return {}
+        unmatched = [note for note in notes if note not in self._matches and not note.against]
+        return {note: notes[note] for note in unmatched}
 
     def record_of(self, row: ImportRow) -> Incoming | None:
-        return self.records.get(self._name_of(row.about))
+        note = self._note_of(row) if self._matches else None
+        return self.records[self._matches[note]] if note in self._matches else None
 
-    async def check(self, rows: Sequence[ImportRow], plan: Plan, import_id: str) -> None:
-        """Reject the rows that a shipment lacks. Raises AnswerNeeded or InvalidRequest."""
-        if differences := [row for row in rows if row.is_difference]:
-            await self.find(differences)  # The new version may no longer name the record's items.
+    async def _load(self, names: Iterable[str]) -> None:
+        missing = sorted(set(names) - self.records.keys() - {""})
+        self._keep(filter(None, await self._backend.run_each(records.record_named, missing)))
+
+    def _keep(self, found: Iterable[Incoming]) -> None:
+        undone: defaultdict[str, Counter[str]] = defaultdict(Counter)
+        for row in self._replaced:
+            undone[row.mark.document.against][row.entry.sku] -= row.units
+        for record in found:
+            self.records[record.reference] = after_receiving(record, undone[record.reference])
+
+    def _has_item(self, name: str, rows: Iterable[ImportRow]) -> bool:
+        lines = self.records[name].lines if name in self.records else ()
+        return not {row.sku for row in rows}.isdisjoint(line.sku for line in lines)
+
+    # --- before the rows are compared with the ledger ---------------------------------------------
+
+    async def find(self, rows: Iterable[ImportRow], import_ids: Collection[str]) -> None:
+        """Match the notes that name a record. `import_ids` are those of this very file.
+
+        Raises UnknownIncoming if the option `against` names none.
+        """
+        if given := self._table.options.named_record:
+            self._keep([await self._backend.query(query_builders.get_incoming(given))])
+        self._has_records = await records.has_records(self._backend)
+        if not self._has_records and not self._table.heading_for("against"):
+            return
         notes = await self._backend.run_blocking(partial(self._notes, rows))
+        if self._has_records:
+            await self._load(name for note in notes for name in note)
+        for note, own_rows in notes.items():
+            self._match(note, own_rows, is_only=len(notes) == 1)
+        if unmatched := self._unmatched(notes):
+            await self._recall(unmatched, import_ids)
+        self._skip_answered(notes)
+
+    def _match(self, note: _Note, rows: Sequence[ImportRow], *, is_only: bool) -> None:
+        given = self._table.options.named_record
+        if note.against in self.records:
+            self._matches[note] = note.against
+            return
+        if note.against not in ("", NO_RECORD):
+            text = Message(
+                "there is no order or shipment {name!r:.60}; correct the number, or enter 'none'",
+                name=note.against,
+            )
+            for row in rows:
+                self._tally.reject(row.line, UnknownIncoming.code, text)
+            return
+        is_named = self._has_item(note.number, rows)
+        # Among several notes, the option is only for those that may belong to its record.
+        is_elsewhere = is_named and not note.number.isdigit()
+        may_be_meant = is_only or (self._has_item(given, rows) and not is_elsewhere)
+        if given and not note.against and may_be_meant:
+            self._matches[note] = given
+        elif is_named:
+            self._matches[note] = note.number
+        elif given:
+            self._report_unmatched(note)
+
+    async def _recall(self, notes: _Notes, import_ids: Collection[str]) -> None:
+        """Give each note the record of the rows that it replaces, or that it may repeat."""
+        filters: list[dict[str, object]] = [
+            {"reference": note.number} for note in notes if note.number != UNNUMBERED
+        ]
+        for import_id in import_ids:
+            for receipt in (await sent_batches(self._backend, import_id, [1])).values():
+                if receipt is not None:
+                    filters.append({"since": receipt.seq, "until": receipt.seq})
+        booked = await rows_in(self._backend, await entries_of(self._backend, filters))
+        source = self._table.options.source_name
+        self._earlier = [row for row in booked if row.units and row.mark.document.source == source]
+        await self._load(row.mark.document.against for row in [*self._replaced, *self._earlier])
+        replaced = _records_by_number(self._replaced)
+        earlier = _records_by_number(self._earlier)
+        for note, rows in notes.items():
+            kept = replaced.get(note.number)
+            if kept is None and len(notes) == 1:  # The file may correct the number.
+                kept = set().union(*replaced.values())
+            if name := self._only_record(kept or ()):
+                self._matches[note] = name
+            elif self._has_item(name := self._only_record(earlier.get(note.number, ())), rows):
+                self._matches[note] = name
+                self._recalled.add(note)
+
+    def _only_record(self, names: Collection[str]) -> str:
+        return next(iter(names)) if len(names) == 1 and self.records.keys() >= set(names) else ""
+
+    def _skip_answered(self, notes: _Notes) -> None:
+        for note, rows in notes.items():
+            if note in self._matches and self._answers.get(self._matches[note]) == "skip":
+                self._skip(rows)
+
+    def _skip(self, rows: Iterable[ImportRow]) -> None:
+        for row in rows:
+            self._tally.ignore(row.line, _ENTERED)
+
+    # --- the rows that are still to be booked -----------------------------------------------------
+
+    async def check(
+        self, rows: Sequence[ImportRow], plan: Plan, import_id: str, booked: Sequence[BookedRow]
+    ) -> None:
+        """Match the other notes, and reject the rows that a shipment lacks.
+
+        `booked` has the rows that `plan` may change. Raises AnswerNeeded or InvalidRequest.
+        """
+        if not self._has_records:
+            return
+        notes = await self._backend.run_blocking(partial(self._notes, rows))
+        by_import: defaultdict[str, list[BookedRow]] = defaultdict(list)
+        for row in *self._earlier, *booked:
+            by_import[row.mark.import_id].append(row)
+        for note, own_rows in notes.items():
+            import_ids = {import_id, *(plan.mark_of(row).origin for row in own_rows)}
+            earlier = [row for each in import_ids for row in by_import[each]]
+            await self._continue(note, own_rows, earlier)
+        if unmatched := self._unmatched(notes):
+            await self._choose(await self._without_scanned(unmatched))
+            self._skip_answered(unmatched)
+        by_record = defaultdict(list)
+        for note, own_rows in notes.items():
+            if note in self._matches and not self._tally.is_excluded(own_rows[0].line):
+                by_record[self._matches[note]] += own_rows
         questions = []
-        for name, note in notes.items():
-            record = self.records.get(name)
-            if record is None:
-                continue
-            if any(row.quantity < 0 for row in note):
-                text = Message(
-                    "the earlier version of these rows was received against {name!r}, and cannot "
-                    "be reduced; let this file replace its import instead",
-                    name=name,
-                )
-                raise InvalidRequest(text)
+        for name, delivered in by_record.items():
+            record = self.records[name]
             is_answered = name in self._answers
-            if not is_answered and (doubts := await self._doubts(record, note, import_id)):
-                is_new_version = any(plan.mark_of(row).origin for row in note)
+            if not is_answered and (doubts := await self._doubts(record, delivered, import_id)):
+                is_new_version = any(plan.mark_of(row).origin for row in delivered)
                 questions.append(self._question(name, doubts, is_new_version=is_new_version))
             elif record.source:
-                self._reject_surplus(record, note)
-            elif _surplus(record, note):
+                self._reject_surplus(record, delivered)
+            elif surplus_of(record, delivered):
                 self._orders_with_surplus.add(name)
+            valid = [row for row in delivered if row.line not in self._tally.rejected]
+            self.outcomes.append(after_receiving(record, units_of(valid)))
         if questions:
             raise asking(*questions)
+
+    async def _continue(
+        self, note: _Note, rows: Sequence[ImportRow], earlier: Sequence[BookedRow]
+    ) -> None:
+        """Keep the record of the `earlier` rows that a note completes or corrects."""
+        by_number = _records_by_number(earlier)
+        names = by_number.get(note.number) or by_number.get(UNNUMBERED, set())
+        if any(names) and any(row.quantity < 0 for row in rows):
+            text = Message(
+                "the earlier version of these rows was received against {name!r}, and cannot "
+                "be reduced; let this file replace its import instead",
+                name=max(names),
+            )
+            raise InvalidRequest(text)
+        if note in self._recalled:
+            del self._matches[note]  # Further goods may belong to another record.
+        await self._load(names)
+        if self._unmatched({note: []}) and (name := self._only_record(names)):
+            self._matches[note] = name
+
+    async def _without_scanned(self, notes: _Notes) -> _Notes:
+        """Ask about each note whose goods may have finished a record by hand, or skip it."""
+        rest = {}
+        questions = []
+        for note, rows in notes.items():
+            if any(row.quantity < 0 for row in rows):
+                continue  # This corrects a delivery that had no record.
+            record = await records.finished_by_hand(self._backend, rows)
+            if record is None or self._answers.get(record.reference) == "book":
+                rest[note] = rows
+            elif self._answers.get(record.reference) == "skip":
+                self._skip(rows)
+            else:
+                questions.append(_scanned_question(record.reference))
+        if questions:
+            raise asking(*questions)
+        return rest
+
+    async def _choose(self, notes: _Notes) -> None:
+        """Ask for the record of notes that name none, or take the only one that fits."""
+        self._keep(await records.open_records(self._backend))
+        expecting = {name: each for name, each in self.records.items() if each.state == "open"}
+        if self._against != ANY_RECORD:
+            if offered := records.candidates(list(expecting.values()), notes.values()):
+                raise asking(_record_question(offered))
+            return
+        for note, rows in notes.items():
+            fitting = [name for name, record in expecting.items() if records.fits(record, rows)]
+            if len(fitting) == 1:
+                (name,) = fitting
+                self._matches[note] = name
+                expecting[name] = after_receiving(expecting[name], units_of(rows))
+            else:
+                self._report_unmatched(note)
+
+    def _report_unmatched(self, note: _Note) -> None:
+        text = Message("the delivery {name!r} has no order or shipment", name=note.number)
+        if note.number == UNNUMBERED:
+            text = Message("the rows without a number have no order or shipment")
+        self._table.notes.append(text)
 
     async def _doubts(self, record: Incoming, note: list[ImportRow], import_id: str) -> list[str]:
         """Return the signs that a note has another's number, or goods that are already booked."""
         name = record.reference
         doubts: list[str] = []
-        own_locations = {row.location if row.has_location else MAIN for row in note}
-        if name.isdigit() and own_locations != {record.location}:
+        by_number = [row for row in note if self._note_of(row) == _Note(name, "")]
+        own_locations = {row.location if row.has_location else MAIN for row in by_number}
+        if name.isdigit() and name != self._against and own_locations - {record.location}:
             text = Message(
                 "{name!r} is the number of an order or shipment for {location!r}, but may also be "
                 "a supplier's own",
@@ -125,27 +313,38 @@ class ExpectedGoods:
                 location=record.location,
             )
             doubts.append(text)
-        received = {line.sku for line in record.lines if line.received}
-        received &= {row.sku for row in note}
+        received = records.received_before(record, note)
         if not received:
             return doubts
-        entries = await entries_of(self._backend, [{"reference": name}])
-        imported = await rows_in(self._backend, entries)
-        last_ids = {row.mark.import_id for row in imported if row.entry.seq == record.last_delivery}
-        if import_id in last_ids:  # This run only continues the last delivery.
-            return doubts
-        if not last_ids or not received <= {row.entry.sku for row in imported}:
+        last = await rows_in(self._backend, await records.last_delivery_of(self._backend, record))
+        if any(row.mark.import_id == import_id for row in last):
+            return doubts  # This run only continues the last delivery.
+        if not last or await self._never_imported(record, received, last):
             doubts.append(Message("goods for {name!r} were already received by hand", name=name))
-        elif _surplus(record, note):
+        elif surplus_of(record, note):
             doubts.append(Message("the file has more than is outstanding on {name!r}", name=name))
         return doubts
+
+    async def _never_imported(
+        self, record: Incoming, skus: set[str], last: Sequence[BookedRow]
+    ) -> set[str]:
+        """Return the items that no import has booked against a record."""
+        skus = skus - {row.entry.sku for row in last}
+        locations = {record.location, *(row.entry.location for row in last)}
+        levels = [(sku, location) for sku in skus for location in locations]
+        since_us = dict.fromkeys(levels, time_us_of(record.created_at))
+        entries = await entries_at(self._backend, since_us, None)
+        rows = await rows_in(self._backend, [entry for entry in entries if entry.delta > 0])
+        return skus - {
+            row.entry.sku for row in rows if row.mark.document.against == record.reference
+        }
 
     def _question(self, name: str, doubts: list[str], *, is_new_version: bool) -> Question:
         text = join_messages("; ", doubts)
         # For a new version of a booked note, "book" would book its earlier rows again.
         choice = "replace" if is_new_version else "book"
         answers = (
-            answer(Message("skip them, because they are already booked"), documents={name: "skip"}),
+            answer(_SKIP, documents={name: "skip"}),
             answer(Message("book them against {name!r}", name=name), documents={name: choice}),
         )
         effect = Message("book the rows without a number")
@@ -154,7 +353,7 @@ class ExpectedGoods:
         return Question("incoming", name, text, answers)
 
     def _reject_surplus(self, shipment: Incoming, note: list[ImportRow]) -> None:
-        surplus = _surplus(shipment, note)
+        surplus = surplus_of(shipment, note)
         for row in note:
             if row.sku in surplus:
                 text = Message(
@@ -165,32 +364,40 @@ class ExpectedGoods:
                 )
                 self._tally.reject(row.line, QuantityExceeded.code, text)
 
-    def matched(self, operation: Operation) -> Operation:
-        """Book a delivery against the record of its note."""
-        name = self._name_of(operation.about)
-        if name not in self.records or not isinstance(operation, Receive):
+    def matched(self, operation: Operation, row: ImportRow) -> Operation:
+        """Book a delivery against the record of one of its rows."""
+        record = self.record_of(row)
+        if record is None or not isinstance(operation, Receive):
             return operation
         # A surplus may follow the batch that completes the order.
-        about = as_happened(operation.about, name in self._orders_with_surplus)
-        return ReceiveAgainst(operation.lines, operation.location, name, about)
+        about = as_happened(operation.about, record.reference in self._orders_with_surplus)
+        return ReceiveAgainst(operation.lines, operation.location, record.reference, about)
 
 
-async def _has_records(backend: Backend) -> bool:
-    if not backend.is_partitioned:
-        with suppress(VersionMismatch):  # Older servers have none.
-            return bool(await backend.query(query_builders.list_incoming(None, limit=1)))
-    return False
+def _records_by_number(rows: Iterable[BookedRow]) -> dict[str, set[str]]:
+    """Return the records against which each note was booked. "" stands for none."""
+    names = defaultdict(set)
+    for row in rows:
+        names[row.entry.reference or UNNUMBERED].add(row.mark.document.against)
+    return names
 
 
-async def _record_named(backend: Backend, reference: str) -> Incoming | None:
-    with suppress(UnknownIncoming):
-        return await backend.query(query_builders.get_incoming(reference))
-    return None
+def _scanned_question(name: str) -> Question:
+    text = Message("the same goods were already received by hand for {name!r}", name=name)
+    further = Message("book them, because they are further goods")
+    answers = answer(_SKIP, documents={name: "skip"}), answer(further, documents={name: "book"})
+    return Question("incoming", name, text, answers)
 
 
-def _surplus(record: Incoming, note: Iterable[ImportRow]) -> Counter[str]:
-    """Return the units of each item that a note has beyond the outstanding ones."""
-    units: Counter[str] = Counter()
-    for row in note:
-        units[row.sku] += row.quantity
-    return units - Counter({line.sku: line.outstanding for line in record.lines})
+def _record_question(offered: Sequence[Incoming]) -> Question:
+    answers = []
+    for record in offered:
+        label = Message("book them against {name!r}", name=record.reference)
+        if sender := record.supplier or record.source:
+            label = Message("{answer}, from {sender}", answer=label, sender=sender)
+        answers.append(answer(label, against=record.reference))
+    always = Message("always take the only order or shipment that fits, or else none")
+    answers.append(answer(always, against=ANY_RECORD))
+    answers.append(answer(Message("book them without an order or shipment"), against=NO_RECORD))
+    text = Message("these items are on order or in transit, but the file names no such number")
+    return Question("against", "", text, tuple(answers))

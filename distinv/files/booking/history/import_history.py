@@ -33,6 +33,7 @@ from distinv.files.booking.history.import_run import (
     PointChange,
     Posting,
     Reset,
+    RuleChange,
     Run,
 )
 from distinv.files.booking.history.marks import (
@@ -48,6 +49,7 @@ from distinv.files.booking.history.marks import (
     undone_key,
 )
 from distinv.inventory.protocol.causes import cause_of
+from distinv.inventory.protocol.incoming import ReorderRule
 from distinv.inventory.protocol.outcomes import Accepted, CountRow, CountState, ItemRow
 from distinv.inventory.protocol.rules import GRACE_US, LIMITS
 
@@ -77,6 +79,8 @@ class ImportHistory:
         """The catalog, as far as the history shows it."""
         self.points: dict[str, int] = {}
         """The reorder points that the history shows. A removed one is -1."""
+        self.rules: dict[tuple[str, str], ReorderRule] = {}
+        """The reorder rules that the history shows, by SKU and location."""
         self.recent_ids: dict[str, None] = {}
         """Ids of the latest other imports, to suggest if this id is not found."""
         self.backorders = BackorderHistory()
@@ -234,6 +238,8 @@ class ImportHistory:
         if effect.reorder_point is not None:
             sku, point = effect.reorder_point
             self.points[sku] = point
+        if isinstance(rule := effect.subject, ReorderRule):
+            self.rules[rule.sku, rule.location] = rule
         if effect.item is None:
             return
         sku = effect.item.sku
@@ -352,6 +358,9 @@ class ImportHistory:
         if effect.reorder_point is not None:
             sku, point = effect.reorder_point
             run.points[sku] = PointChange(self.points.get(sku), point)
+        if isinstance(rule := effect.subject, ReorderRule):
+            change = RuleChange(self.rules.get((rule.sku, rule.location)), rule)
+            run.rules.setdefault(rule.sku, {})[rule.location] = change
 
     def _add_movement(self, seq: int, booked_seq: int, effect: PastEffect) -> None:
         """Add an effect's changes of stock to what an undo must reverse, and watch their levels."""
@@ -410,6 +419,9 @@ class ImportHistory:
                 run.reverted.add(item.sku)
             if effect.reorder_point is not None and effect.reorder_point[0] in self.items:
                 run.reverted.add(effect.reorder_point[0])
+            if isinstance(rule := effect.subject, ReorderRule):
+                run.rules.get(rule.sku, {}).pop(rule.location, None)
+                run.reverted.add(rule.sku)
 
     def _read_later(
         self, seq: int, batch: BatchId | None, effect: PastEffect, restores: bool

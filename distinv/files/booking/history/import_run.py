@@ -12,6 +12,7 @@ from attrs import Factory, define
 from distinv._util.messages import Message
 from distinv.files.booking.history.backorder_history import BackorderChanges
 from distinv.files.booking.history.rebookings import Rebooked, Rebookings
+from distinv.inventory.protocol.incoming import ReorderRule
 from distinv.inventory.protocol.level_key import LevelKey
 from distinv.inventory.protocol.outcomes import CountLineRow, ItemRow
 
@@ -122,6 +123,14 @@ class ImportedItemChange(NamedTuple):
     after: ItemRow
 
 
+class RuleChange(NamedTuple):
+    """The change of a location's reorder point, or of the terms of an item's."""
+
+    before: ReorderRule | None
+    """None if the history has no earlier rule."""
+    after: ReorderRule
+
+
 class PointChange(NamedTuple):
     """The change of a reorder point. A removed one is -1."""
 
@@ -178,6 +187,8 @@ class Run:
         """The moved items that have, or may have, had another unit or scale since."""
         self.items: dict[str, ImportedItemChange] = {}
         self.points: dict[str, PointChange] = {}
+        self.rules: dict[str, dict[str, RuleChange]] = {}
+        """The changed reorder rules, by SKU and location."""
         self.is_undone = False
         """Whether an undo has begun."""
         self.taken_back: Counter[LevelKey] = Counter()

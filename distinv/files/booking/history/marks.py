@@ -164,6 +164,8 @@ class DocumentMark(NamedTuple):
     stage: str = ""
     """For the sale of an order, "left" if its file has shown that the goods were shipped."""
     file: FileMark = NO_FILE
+    against: str = ""
+    """For a delivery, the purchase order or shipment that it has settled."""
 
     def written(self) -> str:
         """Return the part of a note that states these facts, or "" if there are none."""
@@ -202,6 +204,7 @@ def _read_document(fields: str) -> DocumentMark:
         recorded_units=integer("recorded_units"),
         stage=values.get("stage", ""),
         file=file,
+        against=unquote(values.get("against", "")),
     )
 
 

@@ -163,6 +163,8 @@ class BatchImport(BatchedFile):
         """Create the missing locations that valid rows name, before any batch needs them."""
         find_new = partial(self._created, "location", self._names.new_locations)
         new = await self._backend.run_blocking(find_new)
+        if not self.is_stopped:
+            new += self.details.new_locations
         find_unsellable = partial(exported_as_unsellable, self._table, self.spooled_rows)
         unsellable = await self._backend.run_blocking(find_unsellable)
         note = note_of_import(self.import_id)

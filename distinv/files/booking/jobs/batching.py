@@ -48,6 +48,7 @@ from distinv.files.booking.stock.kits import rows_of_parts
 from distinv.files.booking.stock.names import Problem, lacking_right
 from distinv.files.formats.cell_formats import is_total
 from distinv.files.questions import asking
+from distinv.files.reading.layouts.order_signs import ask_about_future_dates
 from distinv.files.reading.rows.import_rows import ImportRow, LocationMissing, Op, key_of
 from distinv.files.reading.rows.spans import DAY_US
 from distinv.inventory.protocol.commands import (
@@ -116,7 +117,9 @@ class BatchedFile(Import):
     """An import whose commands are identified by their place in the file."""
 
     replaced_rows: Sequence[BookedRow] = ()
-    """The rows of the import that this file replaces. Set them before `prepare`."""
+    """The rows of the import that this file replaces. Set them before `read`."""
+    _compared_rows: Sequence[BookedRow] = ()
+    """The rows of earlier imports with which the file's documents were compared."""
 
     @cached_property
     def _unsent_keys(self) -> set[str]:
@@ -126,9 +129,13 @@ class BatchedFile(Import):
     async def read(self, locations: Sequence[Location], show: ShowProgress) -> None:
         await super().read(locations, show)
         if self.kind.name == "receive":
+            await self._backend.run_blocking(partial(ask_about_future_dates, self._table))
             reference = self._run.upload.reference
-            self._expected = ExpectedGoods(self._backend, self._table, self.tally, reference)
-            await self._expected.find(rows_of_parts(self._spool, self._names.kits))
+            self._expected = ExpectedGoods(
+                self._backend, self._table, self.tally, reference, self.replaced_rows
+            )
+            rows = rows_of_parts(self._spool, self._names.kits)
+            await self._expected.find(rows, set(self.possible_ids))
             if self._expected.records or self._run.upload.needs_locations:
                 await self._backend.run_blocking(self._locate_deliveries)
 
@@ -173,8 +180,8 @@ class BatchedFile(Import):
             await self.find_sent_batches()
             rows = await self._backend.run_blocking(self._arrived_rows)
             if not self.is_stopped:
-                self._expected.assume_undone(self.replaced_rows)
-                await self._expected.check(rows, self.plan, self.import_id)
+                await self._expected.check(rows, self.plan, self.import_id, self._compared_rows)
+                self.incoming = tuple(self._expected.outcomes)
         if self.kind.name == "set":
             await self.listed.before_preview(self.preview, self._units, self.pending_rows)
         if self.kind.name == "items" and self._table.heading_for("components"):
@@ -237,6 +244,7 @@ class BatchedFile(Import):
         else:
             self.plan = await deliveries.plan_for_id(self._attempt, rows_by_batch)
         deliveries.keep_spans(self.plan)
+        self._compared_rows = deliveries.booked
         continue_spans(self._table, self.plan)
         self.tally.accept(self.plan.booked_lines(), replayed=True)
         self.tally.seq = self.plan.seq
@@ -416,7 +424,7 @@ class BatchedFile(Import):
         common = Metadata(reference=batch.reference, note=note_of_import(self.import_id))
         ops = self.kind.ops(rows, common)
         if self.kind.name == "receive":
-            ops = [(self._expected.matched(operation), rows) for operation, rows in ops]
+            ops = [(self._expected.matched(operation, rows[0]), rows) for operation, rows in ops]
         elif self.kind.name == "items":
             ops = self._with_details(ops)
         if not is_movement and batch.file != NO_FILE:
@@ -431,6 +439,11 @@ class BatchedFile(Import):
         for item, rows in items:
             ops += [(operation, rows) for operation in self.details.complete(item, rows[0].kit)]
         return ops
+
+    def mark_of(self, row: ImportRow) -> DocumentMark:
+        mark = super().mark_of(row)
+        record = self._expected.record_of(row) if self.kind.name == "receive" else None
+        return mark._replace(against=record.reference) if record else mark
 
     def _marked(self, batch: Batch) -> list[ImportRow]:
         """Give each row the import's mark, and a reference by which a later import finds it."""

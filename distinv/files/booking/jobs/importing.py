@@ -50,7 +50,7 @@ from distinv.inventory.protocol.kits import parts_of
 from distinv.inventory.protocol.level_key import LevelKey
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.layout import Layout
-from distinv.model import Count, Item, Line, Location, Shortage
+from distinv.model import Count, Incoming, Item, Line, Location, Shortage
 
 ShowProgress = Callable[[int, int], object]
 
@@ -152,6 +152,7 @@ class Import(ABC):
         self._attempts: Sequence[Attempt] = ()
         """The earlier imports of this very file, and the next one, unless the user gave an id."""
         self.plan = Plan(table.options.source_name)
+        self.incoming: tuple[Incoming, ...] = ()
         self._has_id_conflict = False
         """Whether an earlier run used this import id for different rows, which stops this one."""
         self._lacks_stock = False
@@ -486,6 +487,7 @@ class Import(ABC):
                 part_of=self._id_of_documents() if is_partly_booked else "",
             )
         new = self._created("sku", self._names.new)
+        new_locations = self._created("location", self._names.new_locations)
         # Titles and repeated headings never reach the tally, but the report accounts for them.
         titles = len(self._table.above) + len(self._table.repeated_headings)
         shortfalls = new_shortfalls(self.figures.shortfalls)
@@ -503,7 +505,7 @@ class Import(ABC):
             unused_columns=self._table.unused,
             new_item_count=len(new),
             new_items=tuple(new[:ERRORS_KEPT]),
-            new_locations=tuple(self._created("location", self._names.new_locations)),
+            new_locations=(*new_locations, *self.details.new_locations),
             level_change_count=self.figures.changed,
             totals=self.figures.totals(),
             largest_changes=self.figures.largest_changes(),
@@ -514,6 +516,7 @@ class Import(ABC):
             unconfirmed=tuple(self._table.unconfirmed),
             doubts=tuple(self._table.doubts),
             questions=tuple(self.tally.questions.values()),
+            incoming=self.incoming,
         )
 
     def _id_of_documents(self) -> str:

@@ -1,11 +1,11 @@
-"""The names, barcodes and reorder points that a file gives for its items.
+"""The names, barcodes, suppliers and reorder points that a file gives for its items.
 
 An `items` import applies them to every item. A `set` import applies them only to the items that it
 creates, so that a nightly stock file never overwrites the catalog, and never fails because of them.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 from msgspec.structs import astuple, replace
@@ -18,23 +18,29 @@ from distinv.errors import (
     AnswerNeeded,
     InvalidQuantity,
     InvalidRequest,
+    UnknownLocation,
 )
 from distinv.files.booking.report.tally import Tally
 from distinv.files.booking.stock.names import Names, ignoring, scan_items
 from distinv.files.booking.stock.units import NEW_ITEM, UnitConverter
 from distinv.files.formats.barcode_cells import barcodes_in
 from distinv.files.formats.cell_formats import is_blank
+from distinv.files.questions import creating
 from distinv.files.reading.rows.import_rows import ImportRow, UnreadNumber, amount_of
 from distinv.files.reading.rows.row_reader import Row
 from distinv.files.reading.rows.table import Table
 from distinv.inventory.protocol.barcodes import codes_of, normal_form
 from distinv.inventory.protocol.commands import (
+    NO_METADATA,
+    Metadata,
     Operation,
     PutItem,
     PutItemWithBarcodes,
     SetComponents,
+    SetReorderRule,
     SetThresholds,
 )
+from distinv.inventory.protocol.incoming import ALL_LOCATIONS
 from distinv.inventory.protocol.outcomes import ItemRow
 from distinv.inventory.protocol.rules import LIMITS, check_level
 from distinv.layout import IGNORE
@@ -43,7 +49,19 @@ _LABELS = {
     "name": Message("names"),
     "barcode": Message("barcodes"),
     "reorder_point": Message("reorder points"),
+    "reorder_up_to": Message("levels to fill up to"),
+    "reorder_multiple": Message("order multiples"),
 }
+SUPPLIER = "supplier"
+"""The role of a column, and the attribute that it sets."""
+
+
+class _Point(NamedTuple):
+    """A reorder point with its terms. The fields are named after the roles of their columns."""
+
+    reorder_point: int
+    reorder_up_to: int | None = None
+    reorder_multiple: int | None = None
 
 
 class _Cells(msgspec.Struct, frozen=True, gc=False):
@@ -52,7 +70,10 @@ class _Cells(msgspec.Struct, frozen=True, gc=False):
     line: int
     sku: str
     barcode: Any
-    reorder_point: Any
+    figures: dict[str, Any]
+    """The filled cells of a reorder point, by role."""
+    location: str
+    """The location of that point."""
     unit: str
 
 
@@ -88,8 +109,13 @@ class ItemDetails:
         """The names that the import gives, in the first line of each item that is listed so."""
         self.are_items_new = False
         """Whether none of the file's items exists yet."""
-        self._points: dict[str, int] = {}
-        """The valid reorder points, by SKU."""
+        self._points: dict[str, dict[str, _Point]] = {}
+        """The valid reorder points, by SKU and location."""
+        self.new_locations: dict[str, None] = {}
+        """The locations that must be created for them."""
+        self._suppliers: dict[str, str] = {}
+        self._attributes: dict[str, Mapping[str, Any]] = {}
+        """The present attributes of the items that get a supplier."""
         self.notes: dict[str, str] = {}
         """Notes for the report, by topic."""
         self._removed: list[tuple[str, str]] = []
@@ -104,13 +130,23 @@ class ItemDetails:
         if self._table.kind in ("set", "items") and row.values.get("name"):
             self._names.setdefault(parsed.sku, _Name(row.line, str(row.values["name"])))
         barcode = row.values.get("barcode")
-        point = row.values.get("reorder_point")
-        if barcode is None and point is None:
+        if not is_blank(row.values.get(SUPPLIER)):
+            self._note_supplier(parsed.sku, str(row.values[SUPPLIER]))
+        roles = [role for role in _Point._fields if role in row.values]
+        figures = {role: row.values[role] for role in roles if not is_blank(row.values[role])}
+        if barcode is None and not figures:
             return
         if barcode is not None:
             self.has_barcode_column = True
         unit = parsed.item.unit if parsed.item else None
-        self._cells.append(_Cells(row.line, parsed.sku, barcode, point, unit or ""))
+        location = str(row.values.get("reorder_location") or ALL_LOCATIONS)
+        self._cells.append(_Cells(row.line, parsed.sku, barcode, figures, location, unit or ""))
+
+    def _note_supplier(self, sku: str, supplier: str) -> None:
+        if supplier != self._suppliers.setdefault(sku, supplier):
+            self.notes["suppliers"] = Message(
+                "items with several suppliers get the first one, such as {sku!r}", sku=sku
+            )
 
     def name_of(self, sku: str) -> str:
         """Return the name that a stock list gives for an item, or ""."""
@@ -139,7 +175,7 @@ class ItemDetails:
         else:
             self._names = {}  # The rows of a list of items carry their names.
         self._read_barcodes(rows)
-        with_points = [cells for cells in rows if not is_blank(cells.reorder_point)]
+        with_points = [cells for cells in rows if cells.figures and self._can_have_point(cells)]
         if with_points:
             # A reorder point is in the unit that its item is about to have.
             skus = [cells.sku for cells in with_points]
@@ -212,43 +248,66 @@ class ItemDetails:
         calls.put_item(sku, barcodes=distinct)  # Building the call validates the barcodes.
         self.barcodes[sku] = distinct
 
+    def _can_have_point(self, cells: _Cells) -> bool:
+        """Return whether a line's figures can be applied, and else report why not."""
+        if "reorder_point" not in cells.figures:
+            cause = Message("a level to fill up to or a multiple needs a reorder point in its line")
+            self._tally.reject(cells.line, InvalidRequest.code, cause)
+            return False
+        if cells.location in (ALL_LOCATIONS, *self._table.locations):
+            return True
+        table = self._table
+        if table.has_export_headings or table.is_json or table.options.create:
+            self.new_locations[cells.location] = None
+            return True
+        cause = Message("unknown location {name!r}", name=cells.location)
+        self._tally.reject(cells.line, UnknownLocation.code, creating(cause))
+        return False
+
     def _read_points(self, rows: Sequence[_Cells], units: UnitConverter) -> None:
-        """Collect one reorder point for each item, and report invalid or contradictory ones."""
+        """Collect the reorder points of each item, and report invalid or contradictory ones."""
         quantities = self._points_as_quantities(rows)
         units.infer_unit(quantities)
-        contradictory = set()
+        by_line: dict[int, dict[str, int]] = {}
         for row in quantities:
+            assert row.column is not None
             try:
-                point = _valid_point(row, units)
+                by_line.setdefault(row.line, {})[row.column] = _valid_point(row, units)
             except InvalidRequest as error:
-                self._report_invalid(row.line, "reorder_point", error)
+                self._report_invalid(row.line, row.column, error)
+        contradictory = set()
+        for cells in rows:
+            figures = by_line.get(cells.line, {})
+            if figures.keys() != cells.figures.keys():
                 continue
-            first_point = self._points.setdefault(row.sku, point)
-            if point != first_point:
-                contradictory.add(row.sku)
-                cause = Message(
-                    "an earlier line has another for {sku!r}, but one reorder point covers all "
-                    "locations",
-                    sku=row.sku,
-                )
-                self._report_invalid(row.line, "reorder_point", InvalidRequest(cause))
+            point = _Point(**figures)
+            try:
+                _setting(cells.sku, cells.location, point, NO_METADATA).check(LIMITS)
+            except InvalidRequest as error:
+                self._tally.reject_for(cells.line, error)
+                continue
+            if point != self._points.setdefault(cells.sku, {}).setdefault(cells.location, point):
+                contradictory.add(cells.sku)
+                self._report_invalid(cells.line, "reorder_point", _second_point(cells))
         if self._only_new:
             # A stock list keeps all these lines, and the first is no more right than the others.
             for sku in contradictory:
                 del self._points[sku]
 
     def _points_as_quantities(self, rows: Sequence[_Cells]) -> list[ImportRow]:
-        """Return a row for each reorder point, so that it is converted like a quantity."""
+        """Return a row for each figure of a reorder point, to convert it like a quantity."""
         quantities = []
         for cells in rows:
-            try:
-                amount = amount_of(cells.reorder_point, "reorder_point")
-            except InvalidRequest as error:
-                self._report_invalid(cells.line, "reorder_point", error)
-                continue
-            if isinstance(amount, UnreadNumber):  # The number may reveal the decimal mark.
-                self._table.number_format.note(amount.text)
-            quantities.append(ImportRow(cells.line, cells.sku, unit=cells.unit).with_amount(amount))
+            for role, cell in cells.figures.items():
+                try:
+                    amount = amount_of(cell, role)
+                except InvalidRequest as error:
+                    self._report_invalid(cells.line, role, error)
+                    continue
+                if isinstance(amount, UnreadNumber):  # The number may reveal the decimal mark.
+                    self._table.number_format.note(amount.text)
+                row = ImportRow(cells.line, cells.sku, unit=cells.unit, column=role)
+                quantities.append(row.with_amount(amount))
         return quantities
 
     def _report_invalid(self, line: int, role: str, error: InvalidRequest) -> None:
@@ -279,6 +338,14 @@ class ItemDetails:
             await self._preview_barcodes(backend)
         if self._points:
             await self._preview_points(backend)
+        if self._suppliers:
+            await scan_items(backend, self._keep_attributes)
+
+    def _keep_attributes(self, items: Iterable[ItemRow]) -> None:
+        """Keep the attributes that a supplier joins, because `put_item` replaces them all."""
+        for item in items:
+            if item.sku in self._suppliers:
+                self._attributes[item.sku] = item.attributes
 
     async def _preview_barcodes(self, backend: Backend) -> None:
         """Describe how the barcodes differ from the catalog."""
@@ -333,7 +400,11 @@ class ItemDetails:
 
     async def _preview_points(self, backend: Backend) -> None:
         """Add a note if any of the file's reorder points differs from the current one."""
-        changes = dict(self._points)
+        changes = {
+            sku: points[ALL_LOCATIONS].reorder_point
+            for sku, points in self._points.items()
+            if ALL_LOCATIONS in points
+        }
         async for page in reorder_point_pages(backend):
             for sku, point in page:
                 if changes.get(sku) == point:
@@ -357,14 +428,38 @@ class ItemDetails:
         sku = item.sku
         if sku in self._names:
             item = replace(item, name=self.name_of(sku))
+        if sku in self._suppliers:
+            others = self._attributes.get(sku, {}) if item.attributes is None else item.attributes
+            item = replace(item, attributes={**others, SUPPLIER: self._suppliers[sku]})
         operations: list[Operation] = [item]
         if sku in self.barcodes:
             operations = [with_barcodes(item, self.barcodes[sku])]
         if kit is not None:
             operations.append(replace(kit, about=replace(item.about, reason=kit.about.reason)))
-        if sku in self._points:
-            operations.append(SetThresholds(sku, self._points[sku], item.about))
+        for location, point in self._points.get(sku, {}).items():
+            operations.append(_setting(sku, location, point, item.about))
         return operations
+
+
+def _setting(sku: str, location: str, point: _Point, about: Metadata) -> Operation:
+    """Return the operation that sets a reorder point. Partitions can apply only the plain one."""
+    if location == ALL_LOCATIONS and point == _Point(point.reorder_point):
+        return SetThresholds(sku, point.reorder_point, about)
+    return SetReorderRule(sku, location or None, *point, about)
+
+
+def _second_point(cells: _Cells) -> InvalidRequest:
+    cause = Message(
+        "an earlier line has another for {sku!r}, but one reorder point covers all locations",
+        sku=cells.sku,
+    )
+    if cells.location != ALL_LOCATIONS:
+        cause = Message(
+            "an earlier line has another for {sku!r} at {location!r}",
+            sku=cells.sku,
+            location=cells.location,
+        )
+    return InvalidRequest(cause)
 
 
 def items_after_import(

@@ -52,6 +52,7 @@ from distinv.inventory.protocol.commands import (
     PutItemWithBarcodes,
     ReverseLines,
     SetComponents,
+    SetReorderRule,
 )
 from distinv.inventory.protocol.level_key import LevelKey
 from distinv.inventory.protocol.outcomes import ItemRow
@@ -399,7 +400,7 @@ class Undo:
             return True
         if self._history.created.to_restore:
             return False  # The next plan would be the same.
-        if isinstance(operation, PutItem | PutItemWithBarcodes | SetComponents):
+        if isinstance(operation, PutItem | PutItemWithBarcodes | SetComponents | SetReorderRule):
             self._items.rejected[operation.sku] = text_of(error)
             return True
         return False

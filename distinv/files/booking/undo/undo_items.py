@@ -5,6 +5,7 @@ that the import created are left to `undo_created`.
 """
 
 from collections.abc import Sequence
+from functools import partial
 
 from msgspec import msgpack
 
@@ -17,8 +18,10 @@ from distinv.inventory.protocol.commands import (
     Operation,
     PutItem,
     SetComponents,
+    SetReorderRule,
     SetThresholds,
 )
+from distinv.inventory.protocol.incoming import ALL_LOCATIONS
 from distinv.inventory.protocol.outcomes import ItemRow
 from distinv.model import Remainder
 
@@ -46,9 +49,34 @@ class ItemUndo:
         for sku in skus:
             if size_bytes >= BATCH_BYTES and not self._dry_run:  # A dry run plans only once.
                 break
-            planned = self._plan_item(sku)
+            planned = self._plan_rules(sku) + self._plan_item(sku)
             operations += planned
             size_bytes += len(msgpack.encode(planned))
+        return operations
+
+    def _plan_rules(self, sku: str) -> list[Operation]:
+        """Return the operations that revert an item's reorder rules, but keep its own point."""
+        history = self._history
+        operations: list[Operation] = []
+        for location, (old, imported) in history.run.rules.get(sku, {}).items():
+            if old == imported:
+                continue
+            if sku in self.rejected:
+                self._obstacles[sku] = self.rejected[sku]
+            elif history.rules[sku, location] != imported:
+                self._obstacles[sku] = Message("the item has been changed or deleted since")
+            elif old is None and history.archived_to:
+                self._obstacles[sku] = Message("any earlier reorder point has been archived")
+            else:
+                self.planned.add(sku)
+                # Only removing a point clears its terms.
+                setting = partial(SetReorderRule, sku, location or None, about=self._about)
+                operations.append(setting(None, None, None))
+                if old is not None and old.point is not None:
+                    up_to = None if old.up_to is None else max(old.up_to, old.point)
+                    operations.append(setting(old.point, up_to, old.multiple))
+                if location == ALL_LOCATIONS:
+                    operations.append(SetThresholds(sku, history.points[sku], self._about))
         return operations
 
     def _plan_item(self, sku: str) -> list[Operation]:

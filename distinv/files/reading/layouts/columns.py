@@ -28,7 +28,7 @@ from distinv.model import Question
 _OWN_HEADINGS = (*KNOWN, "scale", "attributes", "discontinued", "components")
 """distinv's own headings, which keep their meaning even if a location has the same name."""
 _GROUPED = {heading for groups in GROUPS.values() for group in groups for heading in group}
-_DISPENSABLE = ("name", "reorder_point", "date")
+_DISPENSABLE = ("name", "reorder_point", "date", "supplier", "due")
 """Roles that an import of quantities leaves out rather than ask which column is meant."""
 
 

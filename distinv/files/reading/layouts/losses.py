@@ -12,6 +12,7 @@ from functools import cached_property
 from distinv._util.messages import Message
 from distinv.files.formats.cell_formats import is_blank, is_total
 from distinv.files.questions import answer
+from distinv.files.reading.layouts.order_signs import AS_ORDER, ORDER_TITLES, split_title
 from distinv.files.reading.rows.columns import positions_of
 from distinv.files.reading.rows.corrections import EMPTY, is_negative, negated, whole_of
 from distinv.files.reading.rows.row_reader import Row
@@ -22,7 +23,7 @@ from distinv.model import Question
 LOSSES = words_for("mark_loss", "topic_defect", "mark_sent_away")
 _SALES = words_for("title_sales")
 _OUTGOING = words_for("mark_loss", "topic_defect", "mark_sent_away", "title_sales")
-_OTHER_DOCUMENTS = words_for("title_no_delivery")
+_OTHER_DOCUMENTS = words_for("title_no_delivery", "title_order")
 _DELIVERY = words_for("title_delivery", "topic_received")
 _AROUND_LOSS = words_for("around_loss", *MONTH_NAMES).keys
 _SUFFIX = " (unsigned)"
@@ -92,7 +93,7 @@ class Losses:
                     "goods went out, import the file as adjustments",
                     text=text,
                 )
-            elif (word := _whole_title(text, _OTHER_DOCUMENTS)) and not self._confirms_delivery():
+            elif (word := _other_document(text)) and not self._confirms_delivery():
                 cause = Message(
                     "the file is headed {text!r:.60}, so these goods may not have arrived",
                     text=text,
@@ -101,7 +102,8 @@ class Losses:
                 continue
             if self._answers.get(word) != "in":
                 add = answer(Message("add these lines"), statuses={word + _SUFFIX: "in"})
-                return [Question("status", word, cause, (add,))]
+                answers = (AS_ORDER, add) if ORDER_TITLES.occurs_in(text) else (add,)
+                return [Question("status", word, cause, answers)]
         return []
 
     def _confirms_delivery(self) -> bool:
@@ -143,6 +145,12 @@ def _whole_title(text: str, words: Words) -> str:
     """Return the word of a title like `Breakages, week 12`, but not `Report breakages at once`."""
     word = words.first_in(text)
     return word if word and _AROUND_LOSS.issuperset(words.others_in(text)) else ""
+
+
+def _other_document(title: str) -> str:
+    """Return the word of a title like `Quotation`, or `Purchase order PO-7, Clay Works`."""
+    words, _ = split_title(title)
+    return _whole_title(title, _OTHER_DOCUMENTS) or _whole_title(words, _OTHER_DOCUMENTS)
 
 
 def _is_positive(row: Row) -> bool:

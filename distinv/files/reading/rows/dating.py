@@ -86,7 +86,7 @@ def chosen_column(table: Table) -> TimeColumn | None:
 def dated_rows(table: Table) -> Iterator[Row]:
     """Return the table's rows with their times, and record their spans in `table.dates.spans`."""
     check_times(table.times)  # A layout may have been edited.
-    if table.kind == "items":
+    if table.kind in ("items", "expect"):
         return table.rows()
     reading = _reading_for(table)
     table.dates.reading = reading

@@ -25,6 +25,7 @@ from distinv.files.reading.rows.columns import Wanted
 from distinv.files.reading.rows.row_reader import Row
 from distinv.files.role_names import role_name
 from distinv.files.words import flag_of
+from distinv.import_options import NO_RECORD
 from distinv.inventory.protocol import commands, rules
 from distinv.inventory.protocol.commands import NO_METADATA, LineRow, Metadata, Operation, PutItem
 from distinv.inventory.protocol.declarations import ArrayStruct
@@ -32,7 +33,7 @@ from distinv.inventory.protocol.level_key import LevelKey
 from distinv.inventory.protocol.reasons import DELIVERY_CORRECTED
 from distinv.model import MAIN, Count, Question
 
-ImportKind: TypeAlias = Literal["items", "receive", "adjust", "set", "orders", "count"]
+ImportKind: TypeAlias = Literal["items", "receive", "expect", "adjust", "set", "orders", "count"]
 LISTED_SHORTFALL = "listed_shortfall"
 """The reason of the adjustment that books a negative figure of a stock list."""
 Stage: TypeAlias = Literal["waiting", "left"]
@@ -49,6 +50,7 @@ _ABOUT = ("reason", "reference", "note")
 _NO_QUANTITY = Message("without a quantity")
 _ZERO_QUANTITY = Message("with a quantity of 0")
 _METADATA = frozenset((*_ABOUT, "occurred_at"))
+_OF_RECORD = frozenset(("against", "supplier", "due"))
 
 
 class ImportRow(ArrayStruct, frozen=True, gc=False):
@@ -89,6 +91,11 @@ class ImportRow(ArrayStruct, frozen=True, gc=False):
     """Whether the file or its layout states the location, which is otherwise a default."""
     written_parts: dict[str, str] | None = None
     """The original text of each part's quantity that is no plain integer. `kit` has 1 for those."""
+    against: str = ""
+    """For a delivery, the purchase order or shipment that the row's own cell names."""
+    supplier: str = ""
+    due: str = ""
+    """For a purchase order, the day of its delivery as written."""
 
     def with_amount(self, amount: int | UnreadNumber) -> ImportRow:
         if isinstance(amount, UnreadNumber):
@@ -289,6 +296,16 @@ def _about(row: Row) -> Metadata:
     about = Metadata(reason, reference, note, occurred_at_us)
     commands.check_metadata(about)
     return about
+
+
+def _with_record(parsed: ImportRow, row: Row) -> ImportRow:
+    """Add what a row says about its purchase order or shipment. Raises InvalidRequest."""
+    if str(row.values.get("against", "")).casefold() == NO_RECORD:
+        return msgspec.structs.replace(parsed, against=NO_RECORD)
+    filled = [role for role in sorted(_OF_RECORD) if not is_blank(row.values.get(role))]
+    parsed = msgspec.structs.replace(parsed, **{role: _text(row, role) for role in filled})
+    commands.check_metadata(Metadata(reference=parsed.against))
+    return parsed
 
 
 def _read_item(row: Row) -> ImportRow:
@@ -503,6 +520,8 @@ class FileKind:
             parsed = ImportRow(
                 row.line, sku, location, amount, unit=unit, about=about, has_location=has_location
             )
+        if not _OF_RECORD.isdisjoint(values):
+            parsed = _with_record(parsed, row)
         if "is_in_packs" in values:
             return msgspec.structs.replace(parsed, is_in_packs=True)
         return parsed
@@ -524,6 +543,8 @@ class FileKind:
                 Message("import the file as adjustments, which may be negative"), kind="adjust"
             )
             raise UnclearQuantity.of(Question("kind", "negative", text, (adjust,)))
+        elif self.name == "expect":
+            rules.check_quantity(quantity)
         else:
             rules.check_quantity(abs(quantity))  # A return is negative.
 
@@ -550,17 +571,26 @@ _ITEM = (
     "barcode",
     "reorder_point",
     "components",
+    "reorder_up_to",
+    "reorder_multiple",
+    "reorder_location",
+    "supplier",
 )
 _CHANGE = ("location", "unit", *_ABOUT, "occurred_at")
 _SALE = ("location", "unit", "reason", "note", "occurred_at", "date")
 ORDER_DETAILS = ("status", "cancelled", "returned_quantity", "cancelled_quantity", "sale_reference")
 _CHANGES = Wanted(("sku", "quantity"), _CHANGE, "changes")
+_DELIVERIES = Wanted(("sku", "quantity"), (*_CHANGE, "against"), "changes")
+_PURCHASES = Wanted(
+    ("sku", "quantity"), ("location", "unit", "reference", "supplier", "due"), "changes"
+)
 _ORDERS = Wanted(("reference", "sku", "quantity"), _SALE + ORDER_DETAILS, "orders")
 COUNTED = Wanted(("sku", "on_hand"), ("location", "unit", "occurred_at"), "stock")
 
 FILE_KINDS = (
     FileKind("items", "catalogue", Wanted(("sku",), _ITEM, "stock"), _items),
-    FileKind("receive", "receive", _CHANGES, _deliveries),
+    FileKind("receive", "receive", _DELIVERIES, _deliveries),
+    FileKind("expect", "receive", _PURCHASES, lambda rows, common: []),  # It has no batches.
     FileKind("adjust", "count", _CHANGES, partial(_merged, commands.Adjust)),
     FileKind("set", "count", Wanted(("sku", "on_hand"), (*_CHANGE, *DETAILS), "stock"), _levels),
     FileKind("orders", "sell", _ORDERS, partial(_merged, _purchase)),

@@ -41,6 +41,8 @@ GROUPS: dict[str, list[frozenset[str]]] = {
     "direction": [words_for("heading_direction").keys],
     "tracked": [words_for("heading_tracked").keys],
     "reorder_point": [words_for("heading_reorder_point").keys],
+    "supplier": [words_for("heading_supplier").keys],
+    "due": [words_for("heading_due").keys],
     "occurred_at": [frozenset({heading_of("occurred_at")})],
     "date": [
         frozenset(map(heading_of, equals.split("/")))

@@ -60,6 +60,8 @@ def check_options(options: ImportOptions) -> None:
     check_source(options.source)
     if not isinstance(options.file_name, str | None):
         raise InvalidRequest(Message("file_name must be a string"))
+    if not isinstance(options.against, str | None) or options.against == "":
+        raise InvalidRequest(Message("against must be a reference, 'none' or 'auto'"))
     if options.documents is not None:
         _check_documents(options.documents)
     if options.statuses is not None:

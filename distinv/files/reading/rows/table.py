@@ -23,11 +23,11 @@ from distinv.files.reading.rows.skip_rules import SkipRules, TestedLine
 from distinv.files.reading.rows.systems import known_for_sale
 from distinv.files.role_names import role_name
 from distinv.files.words import heading_of
-from distinv.import_options import ImportOptions
+from distinv.import_options import ANY_RECORD, ImportOptions
 from distinv.layout import IGNORE, Layout, Meaning
 from distinv.model import Question
 
-INHERITED = ("location", "reference", "direction", "date")
+INHERITED = ("location", "reference", "against", "direction", "date")
 """The roles whose value around a JSON list applies to every row."""
 OUTER = "(outer)"
 """The suffix that tells a key around a JSON list from a row's key of the same name."""
@@ -131,6 +131,8 @@ class Table:
         if not layout.stock_figures or layout.is_guess("stock_figures"):
             layout = evolve(layout, stock_figures="for-sale" if known_for_sale(layout) else None)
         layout = evolve(layout, stock_figures=self.options.stock_figures or layout.stock_figures)
+        if self.options.against == ANY_RECORD:
+            layout = evolve(layout, against=ANY_RECORD)
         if self.number_format.prices_mislead:  # They must not cast doubt on later files.
             layout = evolve(layout, prices=())
         return layout

@@ -9,7 +9,15 @@ from distinv.layout import IGNORE, Layout
 
 DESCRIPTIVE_ROLES = frozenset((IGNORE, "name", "name_part", "note"))
 """The roles that have no effect on the stock."""
-_SETTINGS = ("encoding", "decimal", "in_units", "repeated_lines", "stock_figures", "time")
+_SETTINGS = (
+    "encoding",
+    "decimal",
+    "in_units",
+    "repeated_lines",
+    "stock_figures",
+    "time",
+    "against",
+)
 """The settings besides the answers that describe a file's source, whichever columns it has."""
 
 

@@ -93,6 +93,7 @@ def _with_saved_answers(options: ImportOptions, layout: Layout) -> ImportOptions
     return evolve(
         options,
         **layout.answers() | options.answers(),
+        against=options.against or layout.against,
         statuses=_statuses_of(layout),
         repeated_lines=layout.repeated_lines,
         unlisted_items=(*layout.unlisted_items, *(options.unlisted_items or ())),

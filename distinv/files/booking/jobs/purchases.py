@@ -1,0 +1,126 @@
+"""Import purchase orders, with one `expect` for each number.
+
+These commands need no keys, because a rerun finds each order as the file states it.
+"""
+
+from collections import defaultdict
+from collections.abc import Sequence
+from datetime import date
+
+from distinv._util.messages import Message
+from distinv.api import calls
+from distinv.api.calls import Call
+from distinv.errors import DistinvError, InvalidRequest, NotFound, Rejected
+from distinv.files.booking.documents.document import is_month_first
+from distinv.files.booking.documents.records import record_named, units_of
+from distinv.files.booking.jobs.batches import BatchImport
+from distinv.files.booking.jobs.importing import ShowProgress
+from distinv.files.formats.date_spellings import read_time
+from distinv.files.questions import answer, asking
+from distinv.files.reading.layouts.order_signs import number_in_titles
+from distinv.files.reading.rows.import_rows import ImportRow
+from distinv.model import Incoming, Question, Receipt, datetime_of
+
+
+class PurchaseImport(BatchImport):
+    """The import of a file of the kind "expect"."""
+
+    async def prepare(self) -> None:
+        """Compare each order with the recorded one. Raises AnswerNeeded or InvalidRequest."""
+        orders = await self._backend.run_blocking(self._orders)
+        records = await self._backend.run_each(record_named, list(orders))
+        today = datetime_of(self._backend.clock_us()).date()
+        days = [row.due for rows in orders.values() for row in rows if row.due]
+        self._is_month_first = is_month_first(days, today)
+        self._calls: list[tuple[Call[Receipt], Sequence[ImportRow]]] = []
+        self._questions: list[Question] = []
+        for (name, rows), record in zip(orders.items(), records, strict=True):
+            try:
+                self._plan(name, rows, record)
+            except InvalidRequest as error:
+                self._reject_order(rows, error)
+        if self._questions and not self.is_stopped:
+            raise asking(*self._questions)
+
+    def _orders(self) -> dict[str, list[ImportRow]]:
+        given = self._table.options.named_record
+        default = self._run.upload.reference or number_in_titles(self._table)
+        orders = defaultdict(list)
+        for row in self._rows_to_book():
+            if not self.tally.is_excluded(row.line):
+                orders[given or row.about.reference or default].append(row)
+        return orders
+
+    def _plan(self, name: str, rows: Sequence[ImportRow], old: Incoming | None) -> None:
+        """Add an order's command or question, unless it is recorded. Raises InvalidRequest."""
+        if not name:
+            raise InvalidRequest(Message("the order has no number; enter one as its reference"))
+        if old and old.source:
+            text = Message("{name!r} is a shipment; give the order another number", name=name)
+            raise InvalidRequest(text)
+        locations = {row.location for row in rows if row.has_location}
+        suppliers = {row.supplier for row in rows if row.supplier}
+        if len(locations) > 1 or len(suppliers) > 1:
+            text = Message("the order {name!r} must have one location and one supplier", name=name)
+            raise InvalidRequest(text)
+        location = min(locations, default=None)
+        supplier = min(suppliers, default=None)
+        due = min([self._day_of(row.due) for row in rows if row.due], default=None)
+        units = dict(units_of(rows))
+        if old is not None:
+            choice = (self._table.options.documents or {}).get(name)
+            ordered = {line.sku: line.expected for line in old.lines if line.expected}
+            if choice == "book":
+                units = ordered | units
+            terms = location or old.location, supplier or old.supplier, due or old.due
+            is_same = units == ordered and terms == (old.location, old.supplier, old.due)
+            if is_same or choice == "skip":
+                self.tally.accept({row.line for row in rows}, replayed=True)
+                return
+            if choice is None:
+                self._questions.append(_change_question(name))
+        call = calls.expect(
+            units, reference=name, location=location, supplier=supplier, due=due, update=bool(old)
+        )
+        self._calls.append((call, rows))
+        note = Message("the lines belong to the purchase order {name!r}", name=name)
+        if due:
+            note = Message("{order}, which is due on {day}", order=note, day=f"{due:%F}")
+        self._table.notes.append(note)
+
+    def _day_of(self, written: str) -> date:
+        time = read_time(written, month_first=self._is_month_first)
+        if time is None:
+            text = Message(
+                "the due date must be a date such as 2026-03-01, not {text!r:.60}", text=written
+            )
+            raise InvalidRequest(text)
+        return time.day
+
+    async def send(self, show: ShowProgress, *, skip: bool) -> None:
+        """Send the orders. Stop at the first rejected one, unless `skip` is true."""
+        for call, rows in self._calls:
+            if self.tally.rejected and not skip:
+                return
+            try:
+                receipt = await self._backend.send(call, None)
+            except (Rejected, NotFound, InvalidRequest) as error:
+                self._reject_order(rows, error)
+            else:
+                self.tally.seq = receipt.seq
+                self.tally.accept({row.line for row in rows}, replayed=False)
+            show(self.tally.settled, self.first_pass.lines)
+
+    def _reject_order(self, rows: Sequence[ImportRow], error: DistinvError) -> None:
+        for row in rows:
+            self.tally.reject_for(row.line, error)
+
+
+def _change_question(name: str) -> Question:
+    text = Message("the purchase order {name!r} exists, and differs from the file", name=name)
+    answers = (
+        answer(Message("replace the whole order"), documents={name: "replace"}),
+        answer(Message("change these items, and keep its others"), documents={name: "book"}),
+        answer(Message("leave the order as it is"), documents={name: "skip"}),
+    )
+    return Question("changed_purchase", name, text, answers)
