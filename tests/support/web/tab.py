@@ -33,9 +33,9 @@ class Tab:
     async def post(self, path, **fields):
         return await self.open(path, "POST", body=urlencode(fields).encode())
 
-    async def upload(self, content, kind="set", name="stock.csv", path="/ui/files"):
+    async def upload(self, content, kind="set", name="stock.csv", path="/ui/files", **fields):
         data = content if isinstance(content, bytes) else content.encode()
-        body = multipart(data, name, kind)
+        body = multipart(data, name, kind, **fields)
         return await self.open(path, "POST", body=body, content_type=MULTIPART)
 
     def links(self, text=""):
