@@ -219,7 +219,7 @@ class ExpectedGoods:
         if unmatched := self._unmatched(notes):
             await self._choose(await self._without_scanned(unmatched))
             self._skip_answered(unmatched)
-        by_record = defaultdict(list)
+        by_record: defaultdict[str, list[ImportRow]] = defaultdict(list)
         for note, own_rows in notes.items():
             if note in self._matches and not self._tally.is_excluded(own_rows[0].line):
                 by_record[self._matches[note]] += own_rows
