@@ -66,8 +66,9 @@ class ScanScreen {
       if (!hasLines(stored) && chosen !== (stored.chosen ?? "")) {
         stored.fields = withFields(stored.fields, { location: this.form.elements.location.value });
       }
-      // A record's link "Receive" chooses its delivery, unless another list is under way.
-      if (!hasLines(stored) && this.form.elements.against.value) {
+      // The links "Receive" and "Send goods" choose the settings, unless another list is under way.
+      const isPrepared = this.form.elements.against.value || /[?&]start=/.test(location.search);
+      if (!hasLines(stored) && isPrepared) {
         stored.fields = withFields(stored.fields, this.settings());
       }
       this.open({ ...stored, steps: stored.steps.filter((step) => !step.isRestore) });
