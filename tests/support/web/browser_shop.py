@@ -136,9 +136,10 @@ class Phone:
     def refusals(self):
         return self.read("#problem, #bookings .bad, #refused .bad")
 
-    def sign_in(self, name):
+    def sign_in(self, name, **options):
         """Change the browser's credential, as signing in from another tab does."""
-        credential = make_credential(KEY, make_claims(name, ["read", "sell", "receive", "count"]))
+        claims = make_claims(name, ["read", "sell", "receive", "count"], **options)
+        credential = make_credential(KEY, claims)
         self.page.request.post(
             f"{self._url}/ui/sign-in", form={"credential": write_credential(credential)}
         )
@@ -226,7 +227,11 @@ class BrowserShop:
         """Create items with stock, and wait until the page knows them."""
         for sku in quantities:
             self.client.put_item(sku)
-        self._portal.call(self._stock.wait, self.client.receive(quantities, **options).seq)
+        self.catch_up(self.client.receive(quantities, **options).seq)
+
+    def catch_up(self, seq):
+        """Wait until the page knows a command."""
+        self._portal.call(self._stock.wait, seq)
 
     def phone(self, path):
         name = f"phone {len(self.phones)}"
