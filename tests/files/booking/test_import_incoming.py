@@ -2,10 +2,12 @@
 
 import csv
 from datetime import UTC, datetime, timedelta
+from unittest.mock import Mock
 
 import pytest
 
 from distinv import TRANSIT, AnswerNeeded, InvalidRequest, InventoryStore
+from distinv.api import query_builders
 from distinv.files.booking.jobs import batching
 
 
@@ -321,6 +323,33 @@ def test_delivery_with_against_is_recognized_without_it(
     assert stock(shop) == received(shop) == {"MUG": 6, "CUP": 4}
     shop.undo_import(report.import_id)
     assert stock(shop) == received(shop) == {}
+
+
+@pytest.mark.parametrize("batch_rows", [1, 500])
+@pytest.mark.parametrize(("choice", "mugs_at_main"), [(0, 0), (1, 6)])
+def test_unnumbered_note_of_a_branch_is_asked_about_if_it_is_saved_anew(
+    shop, expected, deliver, monkeypatch, batch_rows, choice, mugs_at_main
+):
+    monkeypatch.setattr(batching, "BATCH_ROWS", batch_rows)
+    before = stock(shop, "main")["MUG"]
+    options = {"headings": "sku,quantity"}
+    deliver("MUG,6", "CUP,4", against="R-1", **options)
+    deliver("MUG,4", against="R-1", documents={"file": "book"}, **options)
+    assert deliver("MUG,6", "CUP,3", dry_run=True, **options).outcome == "previewed"
+    question = asked(deliver, "CUP,4", "MUG,6", **options)
+    assert question.subject == "R-1"
+    deliver("CUP,4", "MUG,6", **options, **question.answers[choice].options)
+    assert stock(shop) == received(shop) == {"MUG": 10, "CUP": 4}
+    assert stock(shop, "main")["MUG"] == before + mugs_at_main
+
+
+def test_many_notes_take_no_list_of_records_each(shop, deliver, monkeypatch):
+    shop.expect({"MUG": 50, "CUP": 50}, reference="PO-1")
+    listing = Mock(wraps=query_builders.list_incoming)
+    monkeypatch.setattr(query_builders, "list_incoming", listing)
+    deliver(*[f"DN-{number},MUG,{number}" for number in range(1, 10)], against="auto")
+    assert received(shop, "PO-1") == {"MUG": 45}
+    assert listing.call_count <= 3
 
 
 def test_further_notes_with_against_are_no_goods_by_hand(shop, expected, deliver):

@@ -217,7 +217,7 @@ class ExpectedGoods:
             earlier = [row for each in import_ids for row in by_import[each]]
             await self._continue(note, own_rows, earlier)
         if unmatched := self._unmatched(notes):
-            await self._choose(await self._without_scanned(unmatched))
+            await self._choose(await self._without_entered(unmatched))
             self._skip_answered(unmatched)
         by_record: defaultdict[str, list[ImportRow]] = defaultdict(list)
         for note, own_rows in notes.items():
@@ -258,34 +258,54 @@ class ExpectedGoods:
         if self._unmatched({note: []}) and (name := self._only_record(names)):
             self._matches[note] = name
 
-    async def _without_scanned(self, notes: _Notes) -> _Notes:
-        """Ask about each note whose goods may have finished a record by hand, or skip it."""
+    async def _without_entered(self, notes: _Notes) -> _Notes:
+        """Ask about each note whose goods a record may already have received, or skip it."""
+        skus = {rows[0].sku for rows in notes.values()}
+        # Even a list for one item makes the servers read every record.
+        only_sku = skus.pop() if len(skus) == 1 else None
+        having = records.by_item(await records.list_records(self._backend, None, only_sku))
         rest = {}
         questions = []
         for note, rows in notes.items():
             if any(row.quantity < 0 for row in rows):
                 continue  # This corrects a delivery that had no record.
-            record = await records.finished_by_hand(self._backend, rows)
-            if record is None or self._answers.get(record.reference) == "book":
+            question = await self._ask_if_entered(note, rows, having[rows[0].sku])
+            if question is None or self._answers.get(question.subject) == "book":
                 rest[note] = rows
-            elif self._answers.get(record.reference) == "skip":
+            elif self._answers.get(question.subject) == "skip":
                 self._skip(rows)
             else:
-                questions.append(_scanned_question(record.reference))
+                questions.append(question)
         if questions:
             raise asking(*questions)
         return rest
 
+    async def _ask_if_entered(
+        self, note: _Note, rows: Sequence[ImportRow], candidates: Sequence[Incoming]
+    ) -> Question | None:
+        if record := await records.finished_by_hand(self._backend, candidates, rows):
+            name = record.reference
+            text = Message("the same goods were already received by hand for {name!r}", name=name)
+            return _entered_question(name, text)
+        if note.number != UNNUMBERED or any(row.has_location for row in rows):
+            return None
+        if name := await records.imported_elsewhere(self._backend, rows):
+            text = Message("the same goods were already imported for {name!r}", name=name)
+            return _entered_question(name, text)
+        return None
+
     async def _choose(self, notes: _Notes) -> None:
         """Ask for the record of notes that name none, or take the only one that fits."""
-        self._keep(await records.open_records(self._backend))
+        self._keep(await records.list_records(self._backend, "open"))
         expecting = {name: each for name, each in self.records.items() if each.state == "open"}
         if self._against != ANY_RECORD:
             if offered := records.candidates(list(expecting.values()), notes.values()):
                 raise asking(_record_question(offered))
             return
+        having = records.by_item(expecting.values())
         for note, rows in notes.items():
-            fitting = [name for name, record in expecting.items() if records.fits(record, rows)]
+            names = [record.reference for record in having[rows[0].sku]]
+            fitting = [name for name in names if records.fits(expecting[name], rows)]
             if len(fitting) == 1:
                 (name,) = fitting
                 self._matches[note] = name
@@ -382,8 +402,7 @@ def _records_by_number(rows: Iterable[BookedRow]) -> dict[str, set[str]]:
     return names
 
 
-def _scanned_question(name: str) -> Question:
-    text = Message("the same goods were already received by hand for {name!r}", name=name)
+def _entered_question(name: str, text: str) -> Question:
     further = Message("book them, because they are further goods")
     answers = answer(_SKIP, documents={name: "skip"}), answer(further, documents={name: "book"})
     return Question("incoming", name, text, answers)

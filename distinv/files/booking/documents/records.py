@@ -1,18 +1,22 @@
 """Read purchase orders and shipments, and compare them with the rows of a delivery."""
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
+from typing import Literal, Unpack
 
 from attrs import evolve
 
-from distinv.api import query_builders
+from distinv.api import paging, query_builders
 from distinv.api.backend import Backend
+from distinv.api.history.latest import latest_entries
 from distinv.api.history.reading import read_command
-from distinv.api.paging import pages
+from distinv.api.query_builders import ReadOptions
 from distinv.errors import InvalidRequest, UnknownIncoming, VersionMismatch
+from distinv.files.booking.documents.rules import RECENT_US
 from distinv.files.booking.history.booked_rows import entries_of, rows_in
+from distinv.files.booking.history.marks import UNNUMBERED
 from distinv.files.reading.rows.import_rows import ImportRow
 from distinv.files.reading.rows.spans import DAY_US
 from distinv.model import Incoming, IncomingLine, LedgerEntry
@@ -28,15 +32,28 @@ async def has_records(backend: Backend) -> bool:
     return False
 
 
-async def record_named(backend: Backend, reference: str) -> Incoming | None:
+async def record_named(
+    backend: Backend, reference: str, **options: Unpack[ReadOptions]
+) -> Incoming | None:
     with suppress(UnknownIncoming):
-        return await backend.query(query_builders.get_incoming(reference))
+        return await backend.query(query_builders.get_incoming(reference, **options))
     return None
 
 
-async def open_records(backend: Backend) -> list[Incoming]:
-    listing = partial(query_builders.list_incoming, "open")
-    return [record async for page in pages(backend, listing) for record in page]
+async def list_records(
+    backend: Backend, state: Literal["open"] | None, sku: str | None = None
+) -> list[Incoming]:
+    listing = partial(query_builders.list_incoming, state, sku=sku)
+    return [record async for record in paging.rows(backend, listing)]
+
+
+def by_item(records: Iterable[Incoming]) -> defaultdict[str, list[Incoming]]:
+    """Index records by SKU, so that a note is compared only with those that have its items."""
+    index = defaultdict(list)
+    for record in records:
+        for line in record.lines:
+            index[line.sku].append(record)
+    return index
 
 
 async def last_delivery_of(backend: Backend, record: Incoming) -> list[LedgerEntry]:
@@ -48,11 +65,11 @@ async def last_delivery_of(backend: Backend, record: Incoming) -> list[LedgerEnt
     return []
 
 
-async def finished_by_hand(backend: Backend, note: Sequence[ImportRow]) -> Incoming | None:
+async def finished_by_hand(
+    backend: Backend, records: Iterable[Incoming], note: Sequence[ImportRow]
+) -> Incoming | None:
     """Return a lately finished record whose last delivery, or all deliveries, equal the note."""
     units = units_of(note)
-    listing = partial(query_builders.list_incoming, None, sku=note[0].sku)
-    records = [record async for page in pages(backend, listing) for record in page]
     for record in sorted(records, key=lambda record: -record.version):
         received = Counter({line.sku: line.received for line in record.lines})
         is_elsewhere = any(row.has_location and row.location != record.location for row in note)
@@ -69,6 +86,26 @@ async def finished_by_hand(backend: Backend, note: Sequence[ImportRow]) -> Incom
         if units in (last, received) and not await rows_in(backend, entries):
             return record
     return None
+
+
+async def imported_elsewhere(backend: Backend, note: Sequence[ImportRow]) -> str:
+    """Return the record to whose location an import has lately taken the same unnumbered rows.
+
+    Notes are otherwise compared only with those of their own location.
+    """
+    search = partial(latest_entries, backend, backend.clock_us() - RECENT_US, reference=UNNUMBERED)
+    samples = await search(sku=note[0].sku)
+    elsewhere = [entry for entry in samples if entry.location != note[0].location]
+    settling = [row for row in await rows_in(backend, elsewhere) if row.mark.document.against]
+    if not settling:
+        return ""
+    imported: defaultdict[str, Counter[str]] = defaultdict(Counter)
+    for row in await rows_in(backend, await search()):
+        imported[row.mark.import_id][row.entry.sku] += row.units
+    for row in settling:
+        if imported[row.mark.import_id] == units_of(note):
+            return row.mark.document.against
+    return ""
 
 
 def units_of(rows: Iterable[ImportRow]) -> Counter[str]:
@@ -120,16 +157,19 @@ def fits(record: Incoming, note: Sequence[ImportRow]) -> bool:
 
 def candidates(records: Sequence[Incoming], notes: Iterable[Sequence[ImportRow]]) -> list[Incoming]:
     """Return the records to which one of the notes may belong, with the best overlap first."""
+    expecting = by_item(records)
     outstanding = {record.reference: outstanding_of(record) for record in records}
     overlap: Counter[str] = Counter()
     for note in notes:
-        levels = {(row.sku, row.location) for row in note}
         units = units_of(note)
         may_be_for_branch = not any(row.has_location for row in note)
-        for record in records:
-            expected = outstanding[record.reference]
-            overlap[record.reference] += sum((sku, record.location) in levels for sku in expected)
-            if expected == units and (may_be_for_branch or fits(record, note)):
-                overlap[record.reference] += len(units)
+        for sku, location in {(row.sku, row.location) for row in note}:
+            for record in expecting[sku]:
+                expected = outstanding[record.reference]
+                is_here = record.location == location
+                if is_here and sku in expected:
+                    overlap[record.reference] += 1
+                if (is_here or may_be_for_branch) and expected.items() == units.items():
+                    overlap[record.reference] += 1
     overlapping = [record for record in records if overlap[record.reference]]
     return sorted(overlapping, key=lambda record: -overlap[record.reference])
