@@ -18,10 +18,10 @@ from distinv.api.builders.base import CommandOptions
 from distinv.errors import (
     DistinvError,
     IdempotencyKeyReused,
-    UnknownIncoming,
     UnknownLocation,
     VersionMismatch,
 )
+from distinv.files.booking.documents.records import outstanding_of, record_named
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import Incoming, Receipt
 from distinv.web.page.booking import read_booking, with_record
@@ -32,10 +32,6 @@ from distinv.web.page.reporting import Booked, Move, Submission
 from distinv.web.page.visit import READ_TIMEOUT_S, Visit
 
 _LEFT_OUT_NAMED = 30
-
-
-def outstanding_of(record: Incoming) -> Counter[str]:
-    return Counter({line.sku: line.outstanding for line in record.lines if line.outstanding})
 
 
 @define
@@ -80,7 +76,7 @@ class Delivery:
 
     async def _look_up(self, timeout: float | None) -> None:
         client = self._visit.client
-        if backend_of(client).is_partitioned:
+        if self._visit.is_partitioned:
             return
         # Servers that are not upgraded yet have no records.
         with suppress(VersionMismatch, UnknownLocation):
@@ -94,8 +90,7 @@ class Delivery:
             return
         record = by_reference.get(self.choice)
         if record is None:
-            with suppress(UnknownIncoming):
-                record = await client.get_incoming(self.choice, timeout=timeout)
+            record = await record_named(backend_of(client), self.choice, timeout=timeout)
             if record is None or record.state != "open":
                 return
             self.records.append(record)

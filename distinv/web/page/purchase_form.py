@@ -2,14 +2,15 @@
 
 import re
 from collections.abc import Awaitable, Callable, Sequence
-from contextlib import suppress
 from datetime import date
 from functools import partial
 
 from attrs import Factory, define
 from starlette.responses import Response
 
-from distinv.errors import AlreadyExists, DistinvError, PermissionDenied, UnknownIncoming
+from distinv.api.backend import backend_of
+from distinv.errors import AlreadyExists, DistinvError, PermissionDenied
+from distinv.files.booking.documents.records import record_named
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import Incoming, Item, Receipt
 from distinv.web.page import header
@@ -213,17 +214,10 @@ async def _create(
             continue
         except PermissionDenied:
             # A branch's credential is also denied if another location's order has this number.
-            if not await _exists(visit, reference):
+            if not await record_named(backend_of(visit.client), reference, timeout=READ_TIMEOUT_S):
                 raise
     form.number = ""
     raise FormError(_("Not saved: many other orders were saved in the meantime. Save again."))
-
-
-async def _exists(visit: Visit, reference: str) -> bool:
-    with suppress(UnknownIncoming):
-        await visit.client.get_incoming(reference, timeout=READ_TIMEOUT_S)
-        return True
-    return False
 
 
 async def _next_number(visit: Visit) -> int:

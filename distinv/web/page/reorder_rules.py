@@ -9,11 +9,13 @@ from typing import Any, NamedTuple
 from starlette.responses import Response
 
 from distinv import calls
+from distinv.api.stock_copy import StockCopy
+from distinv.api.values import reorder_of
 from distinv.errors import DistinvError, VersionMismatch
-from distinv.inventory.protocol.incoming import ALL_LOCATIONS
+from distinv.inventory.protocol.incoming import ALL_LOCATIONS, ReorderRow
 from distinv.model import Item, Reorder
 from distinv.web.page.language import FormError
-from distinv.web.page.suppliers import is_partition, named_supplier, with_supplier
+from distinv.web.page.suppliers import named_supplier, with_supplier
 from distinv.web.page.visit import READ_TIMEOUT_S, PageRoute, Visit
 
 _LOCATIONS_MAX = 10
@@ -36,7 +38,7 @@ def routes() -> list[PageRoute]:
     ]
 
 
-async def stored_rule(visit: Visit, sku: str, location: str) -> Reorder | None:
+async def _stored_rule(visit: Visit, sku: str, location: str) -> Reorder | None:
     """Return an item's rule for a location, or for `ALL_LOCATIONS`, with its suggestion."""
     with suppress(VersionMismatch):  # The servers have not all been upgraded yet.
         page = await visit.client.list_reorders(
@@ -46,10 +48,35 @@ async def stored_rule(visit: Visit, sku: str, location: str) -> Reorder | None:
     return None
 
 
+class ItemRules:
+    """The rules of whole items. Each takes a query, so they are kept until a rule changes."""
+
+    def __init__(self) -> None:
+        self._stored: dict[str, Reorder | None] = {}
+        self._version: tuple[StockCopy, int] | None = None
+
+    async def of(self, visit: Visit, item: Item, projected: int) -> Reorder:
+        """Return the rule of an item with a reorder point, and its suggestion for `projected`."""
+        copy = visit.stock.copy
+        point = copy.reorder_points[item.sku]
+        if self._version != (copy, copy.ruled_at):
+            self._version = copy, copy.ruled_at
+            self._stored = {}
+        stored = self._stored  # Another visit may replace it during the query.
+        if item.sku not in stored:
+            stored[item.sku] = await _stored_rule(visit, item.sku, ALL_LOCATIONS)
+        rule = stored[item.sku]
+        up_to, multiple = (rule.up_to, rule.multiple) if rule else (None, 1)
+        row = ReorderRow(
+            item.sku, point, up_to, multiple, projected, 0, can_be_ordered=not item.discontinued
+        )
+        return reorder_of(row, None)
+
+
 async def _show(visit: Visit) -> Response:
     visit.stop_if_unchanged()
     item = await _item(visit)
-    stored = {name: await stored_rule(visit, item.sku, name) for name in _locations(visit)}
+    stored = {name: await _stored_rule(visit, item.sku, name) for name in _locations(visit)}
     fields = {"supplier": named_supplier(item)}
     for location, rule in stored.items():
         for name, text in _texts_of(visit, item, rule)._asdict().items():
@@ -84,7 +111,7 @@ async def _item(visit: Visit) -> Item:
 
 def _locations(visit: Visit) -> list[str]:
     """Return the locations whose rules the form shows."""
-    if is_partition(visit.stock.copy) or not visit.has_several_locations():
+    if visit.is_partitioned or not visit.has_several_locations():
         return [ALL_LOCATIONS]
     names = visit.locations()
     if len(names) > _LOCATIONS_MAX:

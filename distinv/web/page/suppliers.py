@@ -4,15 +4,12 @@ from contextlib import suppress
 from operator import attrgetter
 from typing import Any
 
-from attrs import frozen
-
 from distinv.api import paging
 from distinv.api.backend import backend_of
 from distinv.api.query_builders import PreparedQuery
 from distinv.api.stock_copy import StockCopy
 from distinv.errors import VersionMismatch
 from distinv.inventory.protocol.incoming import IncomingRow
-from distinv.inventory.protocol.ownership import LAYOUT_SKU
 from distinv.inventory.protocol.queries import IncomingQuery
 from distinv.model import AttributeValue, Item, Page
 from distinv.web.page.visit import Visit
@@ -33,30 +30,30 @@ def with_supplier(item: Item, supplier: str) -> dict[str, AttributeValue]:
     return attributes
 
 
-def is_partition(copy: StockCopy) -> bool:
-    """Return whether the inventory is a partition, which has no purchase orders or rules."""
-    record = copy.items.get(LAYOUT_SKU)
-    return record is not None and not record.discontinued
-
-
-@frozen
 class Suppliers:
-    of_latest_order: dict[str, str]
-    """By SKU. Orders without a supplier are left out."""
+    """Call `update` first. It reads the orders again only if one has changed."""
+
+    def __init__(self) -> None:
+        self._of_latest_order: dict[str, str] = {}
+        """By SKU. Orders without a supplier are left out."""
+        self._version: tuple[StockCopy, int] | None = None
 
     def of(self, item: Item) -> str:
-        return named_supplier(item) or self.of_latest_order.get(item.sku, "")
+        return named_supplier(item) or self._of_latest_order.get(item.sku, "")
 
-
-async def read_suppliers(visit: Visit) -> Suppliers:
-    orders: list[IncomingRow] = []
-    with suppress(VersionMismatch):  # The servers have not all been upgraded yet.
-        orders = [row async for row in paging.rows(backend_of(visit.client), _records_after)]
-    latest = {}
-    for order in sorted(orders, key=attrgetter("created_seq")):
-        if order.supplier:
-            latest |= {sku: order.supplier for sku, line in order.lines.items() if line.expected}
-    return Suppliers(latest)
+    async def update(self, visit: Visit) -> None:
+        version = visit.stock.copy, visit.stock.copy.ordered_at
+        if version == self._version or visit.is_partitioned:
+            return
+        orders: list[IncomingRow] = []
+        with suppress(VersionMismatch):  # The servers have not all been upgraded yet.
+            orders = [row async for row in paging.rows(backend_of(visit.client), _records_after)]
+        latest = {}
+        for order in sorted(orders, key=attrgetter("created_seq")):
+            if supplier := order.supplier:
+                latest |= {sku: supplier for sku, line in order.lines.items() if line.expected}
+        self._of_latest_order = latest
+        self._version = version
 
 
 def _records_after(after: Any, limit: int) -> PreparedQuery[Page[IncomingRow]]:

@@ -3,6 +3,7 @@
 import re
 from datetime import timedelta
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 from support.inventory.past_stock import PastStockStore
@@ -18,7 +19,7 @@ from distinv.api.stock_copy import StockCopy
 from distinv.errors import AnswerNeeded
 from distinv.model import MAIN, Location
 from distinv.testing import MemoryCluster, jumping_clock
-from distinv.web.page import reordering
+from distinv.web.page import reorder_rules, reordering
 from distinv.web.page.recent_sales import SalesReader
 from distinv.wire.versions import NEWEST_PROTOCOL
 
@@ -124,6 +125,21 @@ async def test_partition_has_suggestions_but_no_orders():
             assert cells(tab.html, "supply")[1][-1] == "3"
             await tab.open(tab.links("Edit<")[0])
             assert "A partitioned inventory cannot" in await tab.press("Save", **{"up_to:": "9"})
+            assert "Arrives later" not in await tab.open("/ui/scan?kind=move")
+            assert 'value="expect"' not in await tab.open("/ui/files")
+
+
+async def test_later_visit_reads_no_rule_again_until_one_changes(shop, monkeypatch):
+    read = AsyncMock(wraps=reorder_rules._stored_rule)
+    monkeypatch.setattr(reorder_rules, "_stored_rule", read)
+    await shop.client.set_reorder_point("MUG", 5, up_to=20)
+    await shop.client.purchase({"MUG": 1})
+    assert await orders(shop) == {"": {"MUG": "16"}}
+    await shop.client.purchase({"MUG": 1})
+    assert await orders(shop) == {"": {"MUG": "17"}}
+    assert read.call_count == 1
+    await shop.client.set_reorder_point("MUG", 5, multiple=6)
+    assert await orders(shop) == {"": {"MUG": "18"}}
 
 
 # --- Imported sales of 2 mugs a day -----------------------------------------------------------
