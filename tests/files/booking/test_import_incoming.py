@@ -411,6 +411,15 @@ def test_note_that_equals_a_record_finished_by_hand(shop, expected, deliver, cho
     assert stock(shop)["MUG"] == mugs
 
 
+@pytest.mark.parametrize("numbers", ["Delivery note,PO number", "Lieferschein,Bestellung"])
+def test_note_with_its_own_number_and_the_orders_can_keep_both(shop, expected, deliver, numbers):
+    options = {"headings": f"{numbers},sku,quantity"}
+    options |= asked(deliver, "71,R-1,MUG,3", **options).answers[-1].options
+    for row in "71,R-1,MUG,3", "72,R-1,MUG,5":
+        deliver(row, **options)
+    assert stock(shop) == received(shop) == {"MUG": 8}
+
+
 def test_column_against_splits_a_note(shop, expected, deliver):
     shop.expect({"MUG": 5}, reference="PO-2")
     options = {"headings": "delivery note,sku,quantity,against"}

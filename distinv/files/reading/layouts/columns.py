@@ -4,6 +4,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from copy import deepcopy
 from functools import cache
 
+from attrs import evolve
+
 from distinv._util.messages import Message
 from distinv.errors import InvalidRequest
 from distinv.files.questions import answer, asking
@@ -21,7 +23,7 @@ from distinv.files.reading.rows.known_headings import (
 )
 from distinv.files.reading.rows.systems import System, systems
 from distinv.files.role_names import role_name
-from distinv.files.words import HEADING_CHARS, heading_of
+from distinv.files.words import HEADING_CHARS, heading_of, words_for
 from distinv.layout import SkipRule
 from distinv.model import Question
 
@@ -45,6 +47,24 @@ def competition(role: str, labels: Sequence[str]) -> Question:
         role=role_name(role),
     )
     return Question("competing_columns", role, text, tuple(answers))
+
+
+def _with_order_column(question: Question, labels: Sequence[str]) -> Question:
+    """Offer to read both numbers of a delivery note: its own, and that of the order."""
+    orders = [label for label in labels if words_for("heading_purchase_order").matches(label)]
+    others = [label for label in labels if label not in orders]
+    if len(orders) != 1:
+        return question
+    answers = list(question.answers)
+    for label in others:
+        text = Message(
+            "use {label!r:.60}, and settle the purchase orders in {order!r:.60}",
+            label=label,
+            order=orders[0],
+        )
+        roles = dict.fromkeys(others, "") | {label: "reference", orders[0]: "against"}
+        answers.append(answer(text, columns=roles))
+    return evolve(question, answers=tuple(answers))
 
 
 def find_columns(chosen: Columns, locations: Sequence[str], *, create: bool) -> Columns:
@@ -112,7 +132,11 @@ def _add_known(columns: Columns) -> None:
         if len(found) > 1 and role not in SEVERAL:
             if role in _DISPENSABLE and columns.wanted.amount:
                 continue
-            questions.append(competition(role, [*map(columns.label, found)]))
+            labels = [*map(columns.label, found)]
+            question = competition(role, labels)
+            if role == "reference" and "against" in roles and "against" not in columns.cells:
+                question = _with_order_column(question, labels)
+            questions.append(question)
         if role == "location" and found:
             columns.guesses_locations = heading_of(columns.headings[found[0]]) != "location"
         columns.assign(role, *found)
