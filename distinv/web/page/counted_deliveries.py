@@ -14,6 +14,7 @@ from distinv.api import paging, query_builders
 from distinv.api.backend import Backend, backend_of
 from distinv.api.history.counts import LatestCount, latest_counts
 from distinv.api.history.names import is_count
+from distinv.files.booking.documents.records import outstanding_of
 from distinv.model import Count, Incoming, datetime_of
 from distinv.web.page.visit import Visit
 
@@ -40,8 +41,7 @@ async def count_with_surplus(
 
     `skus` limits the search to the items of one delivery.
     """
-    outstanding = [line.sku for line in record.lines if line.outstanding]
-    levels = [(sku, location) for sku in outstanding if skus is None or sku in skus]
+    levels = [(sku, location) for sku in outstanding_of(record) if skus is None or sku in skus]
     backend = backend_of(visit.client)
     counts = await latest_counts(backend, levels)
     recent = [count for count in counts.values() if datetime_of(count.time_us) > record.created_at]
@@ -65,7 +65,7 @@ async def records_of_surplus(visit: Visit, count: Count) -> list[str]:
     return [
         record.reference
         async for record in visit.client.iter_incoming(location=count.location)
-        if any(line.outstanding and line.sku in skus for line in record.lines)
+        if skus & outstanding_of(record).keys()
     ]
 
 

@@ -8,6 +8,7 @@ from typing import NamedTuple
 from starlette.responses import Response
 
 from distinv.errors import DistinvError, Unavailable
+from distinv.files.booking.documents.records import outstanding_of
 from distinv.model import TRANSIT, Incoming, Item, LedgerEntry
 from distinv.web.page import header
 from distinv.web.page.chart import curve_of
@@ -176,12 +177,7 @@ async def _open_records(visit: Visit, sku: str) -> list[tuple[Incoming, int]]:
             page = await visit.client.list_incoming(
                 sku=sku, location=visit.location or None, timeout=READ_TIMEOUT_S
             )
-            return [
-                (record, line.outstanding)
-                for record in page
-                for line in record.lines
-                if line.sku == sku and line.outstanding
-            ]
+            return [(record, units) for record in page if (units := outstanding_of(record)[sku])]
         visit.version = ""  # Send no ETag, so that the next poll tries again.
     return []
 

@@ -9,24 +9,23 @@ from distinv.api.backend import backend_of
 from distinv.api.query_builders import PreparedQuery
 from distinv.api.stock_copy import StockCopy
 from distinv.errors import VersionMismatch
+from distinv.files.booking.stock.item_details import SUPPLIER
 from distinv.inventory.protocol.incoming import IncomingRow
 from distinv.inventory.protocol.queries import IncomingQuery
 from distinv.model import AttributeValue, Item, Page
 from distinv.web.page.visit import Visit
 
-_ATTRIBUTE = "supplier"
-
 
 def named_supplier(item: Item) -> str:
-    supplier = item.attributes.get(_ATTRIBUTE)
+    supplier = item.attributes.get(SUPPLIER)
     return " ".join(str(supplier).split()) if supplier else ""
 
 
 def with_supplier(item: Item, supplier: str) -> dict[str, AttributeValue]:
     """Return the item's attributes with another supplier, or with none if it is ""."""
-    attributes = {**item.attributes, _ATTRIBUTE: supplier}
+    attributes = {**item.attributes, SUPPLIER: supplier}
     if not supplier:
-        del attributes[_ATTRIBUTE]
+        del attributes[SUPPLIER]
     return attributes
 
 
