@@ -47,7 +47,7 @@ class Suppliers:
         orders: list[IncomingRow] = []
         with suppress(VersionMismatch):  # The servers have not all been upgraded yet.
             orders = [row async for row in paging.rows(backend_of(visit.client), _records_after)]
-        latest = {}
+        latest: dict[str, str] = {}
         for order in sorted(orders, key=attrgetter("created_seq")):
             if supplier := order.supplier:
                 latest |= {sku: supplier for sku, line in order.lines.items() if line.expected}
