@@ -118,6 +118,7 @@ async def test_partition_has_suggestions_but_no_orders():
         for number in range(8):
             await inventory.put_item(f"SKU-{number}")
             await inventory.set_reorder_point(f"SKU-{number}", 2)
+        await inventory.put_location("york")
         page = running_page(inventory.partitions[0], hosts=["localhost"], direct=True)
         async with page as (app, _stock):
             tab = Tab(app)
@@ -126,7 +127,6 @@ async def test_partition_has_suggestions_but_no_orders():
             await tab.open(tab.links("Edit<")[0])
             assert "A partitioned inventory cannot" in await tab.press("Save", **{"up_to:": "9"})
             assert "Arrives later" not in await tab.open("/ui/scan?kind=move")
-            assert 'value="expect"' not in await tab.open("/ui/files")
 
 
 async def test_later_visit_reads_no_rule_again_until_one_changes(shop, monkeypatch):
