@@ -2,17 +2,14 @@
 
 from contextlib import suppress
 from operator import attrgetter
-from typing import Any
 
-from distinv.api import paging
+from distinv.api import paging, query_builders
 from distinv.api.backend import backend_of
-from distinv.api.query_builders import PreparedQuery
 from distinv.api.stock_copy import StockCopy
 from distinv.errors import VersionMismatch
 from distinv.files.booking.stock.item_details import SUPPLIER
 from distinv.inventory.protocol.incoming import IncomingRow
-from distinv.inventory.protocol.queries import IncomingQuery
-from distinv.model import AttributeValue, Item, Page
+from distinv.model import AttributeValue, Item
 from distinv.web.page.visit import Visit
 
 
@@ -46,16 +43,11 @@ class Suppliers:
             return
         orders: list[IncomingRow] = []
         with suppress(VersionMismatch):  # The servers have not all been upgraded yet.
-            orders = [row async for row in paging.rows(backend_of(visit.client), _records_after)]
+            records = paging.rows(backend_of(visit.client), query_builders.incoming_rows)
+            orders = [row async for row in records]
         latest: dict[str, str] = {}
         for order in sorted(orders, key=attrgetter("created_seq")):
             if supplier := order.supplier:
                 latest |= {sku: supplier for sku, line in order.lines.items() if line.expected}
         self._of_latest_order = latest
         self._version = version
-
-
-def _records_after(after: Any, limit: int) -> PreparedQuery[Page[IncomingRow]]:
-    """List the stored rows. The public values take longer to build, and lack `created_seq`."""
-    query = IncomingQuery(state=None, after=after, limit=limit)
-    return PreparedQuery(query, lambda answer: Page(answer.rows, answer.next, answer.seq))
