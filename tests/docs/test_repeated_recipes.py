@@ -49,7 +49,7 @@ def importing(kind, text):
     def run(store):
         if not (path := Path(f"{kind}.csv")).exists():
             path.write_text(text)
-        store.import_file(path, kind=kind, occurred_at="now")
+        store.import_file(path, kind=kind, occurred_at="now", source="recipe")
 
     return run
 
