@@ -266,13 +266,28 @@ class LedgerTable:
         """Return the record of the command at `seq`, or None if it is missing, was rejected or is
         archived.
         """
+        row = self._row(seq, cache)
+        if row is None:
+            return None
+        _, time_us, actor, body = row
+        return Record(seq, time_us, actor, decode_effects(seq, body))
+
+    def time_of(self, seq: int) -> int | None:
+        """Return the time of the command that `record` finds, without decoding its effects."""
+        row = self._row(seq)
+        if row is None:
+            return None
+        _, time_us, _, _ = row
+        return int(time_us)
+
+    def _row(self, seq: int, cache: dict[int, Row] | None = None) -> Row | None:
         if seq <= self.horizon.seq:
             return None
         at = bisect_right(self.new, (seq, 0), key=_position_of) - 1
         if at >= 0 and _position_of(self.new[at]) == (seq, 0):
             _, _, time_us, actor, body = self.new[at]
-            return Record(seq, time_us, actor, decode_effects(seq, body))
-        return self.reader.record(seq, cache)
+            return seq, time_us, actor, body
+        return self.reader.row(seq, cache)
 
     def seqs_of_reference(
         self, reference: str, first: int, last: int, *, newest_first: bool = False

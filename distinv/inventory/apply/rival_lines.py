@@ -1,0 +1,63 @@
+"""The rule against counting one level in two open stocktakes, from protocol 11 on.
+
+Only the later of two counts applies. If two people count 11 and 7 mugs on different shelves, each
+in a stocktake of their own, the stock would therefore become 7.
+
+Invariant: a stocktake gets no entry for a level while another open one has a line for it that is
+not superseded, and was entered less than 24 hours ago. An older line has probably been abandoned,
+so a new count may supersede it.
+"""
+
+from typing import NamedTuple
+
+from distinv._util.work import reporting_work
+from distinv.config import SECOND
+from distinv.inventory.apply.stocktake_rows import find_open, indexes_of
+from distinv.inventory.apply.transaction import OperationRejected, Transaction
+from distinv.inventory.protocol.commands import AddToCount, RecordCount
+from distinv.inventory.protocol.outcomes import CountLineRow
+from distinv.inventory.protocol.rejections import Reason
+
+_ABANDONED_AFTER_US = 24 * 3_600 * SECOND
+
+
+class _Rival(NamedTuple):
+    """A line of another stocktake. The fields are in sort order."""
+
+    seq: int
+    """The newest command that has given the line or one of its parts a time."""
+    counted_us: int
+    """The time of its last part, which may be back-dated."""
+    sku: str
+    stocktake: int
+
+
+def check_no_rival(transaction: Transaction, operation: RecordCount | AddToCount) -> None:
+    """Reject an entry that would break the invariant, and name the other stocktake."""
+    own = find_open(transaction, operation.count)
+    skus = dict.fromkeys([line.sku for line in operation.lines])
+    rivals = []
+    for row in reporting_work(transaction.tables.counts.live.values()):
+        if row.location == own.location and row.id != own.id:
+            lines = [row.lines[index] for index in indexes_of(row, skus)]
+            rivals += [_rival_of(line, row.id) for line in lines if not line.superseded]
+    if not rivals:
+        return
+    newest = max(rivals)  # Log time never decreases, so the other lines are at least as old.
+    if transaction.time_us - _entered_us(transaction, newest) < _ABANDONED_AFTER_US:
+        raise OperationRejected(Reason.COUNTED_ELSEWHERE, newest.sku, newest.stocktake)
+
+
+def _rival_of(line: CountLineRow, stocktake: int) -> _Rival:
+    parts = line.parts
+    if parts is None:
+        return _Rival(line.seq, line.time_us, line.sku, stocktake)
+    seq = max(parts.earliest.seq, parts.first.seq, parts.last.seq)
+    return _Rival(seq, parts.last.time_us, line.sku, stocktake)
+
+
+def _entered_us(transaction: Transaction, rival: _Rival) -> int:
+    """Return when a line was entered, or when it was counted if its command is archived or lost."""
+    if rival.seq == transaction.seq:
+        return transaction.time_us
+    return transaction.tables.ledger.time_of(rival.seq) or rival.counted_us
