@@ -230,6 +230,12 @@ def third_scripted_log(protocol: int) -> list[Entry]:
     run(calls.reverse(sale, {"BOX": 1}))
     run(calls.reverse(sale, reason="returned"))
 
+    # Protocol 11 rejects an item in a second stocktake, until a day has passed.
+    run(calls.execute([calls.open_count(), calls.open_count()]))
+    run(calls.record_count(1, {"A": 2, "B": 4}))
+    run(calls.record_count(2, {"A": 3}))
+    run(calls.record_count(2, {"B": 5}), after_us=DAY_US)
+
     if protocol >= Since.INCOMING:
         run(calls.execute([calls.ship({"B": 2}, reference=order) for order in ("1001", "1002")]))
         run(calls.ship({"B": 1}, reference="1002", reason="damaged"))

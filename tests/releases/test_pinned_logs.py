@@ -34,7 +34,7 @@ RULES = [
 """The features that change what the pinned logs store, before their protocol and from it on."""
 UNRELEASED_RULES = [
     *("TRANSFERS_SPARE_BACKORDERS", "NO_FUTURE_ARRIVALS"),
-    *("CORRECTED_KITS", "UNPACKED_RETURNS"),
+    *("CORRECTED_KITS", "UNPACKED_RETURNS", "ONE_OPEN_LINE"),
 ]
 """The same for the unreleased protocol, which has no pinned log yet."""
 

@@ -7,6 +7,7 @@ line is *superseded* once a newer figure for its level exists, and then changes 
 
 from collections.abc import Mapping, Sequence
 
+from distinv.config import SECOND
 from distinv.model import MAIN, Line
 from distinv.testing.reference.counting import (
     count_line,
@@ -35,6 +36,8 @@ from distinv.testing.reference.state import Recording, State
 from distinv.testing.reference.stock import list_levels
 from distinv.testing.reference.timeline import LineParts, Occurrence
 from distinv.wire.versions import Since
+
+_DAY_US = 86_400 * SECOND
 
 
 def _draw_count(draw: Draw, state: State) -> Row:
@@ -72,6 +75,8 @@ def _draw_recording(draw: Draw, state: State) -> Row:
 def record_count(state: State, count: int, lines: Lines, add: bool = False) -> list[Row]:
     """Record counted quantities. They replace the lines of their SKUs, unless `add` is set."""
     stocktake = _open_stocktake(state, count)
+    if state.protocol >= Since.ONE_OPEN_LINE:
+        _check_not_counted_elsewhere(state, count, sums(lines, stocktake["location"]))
     old_lines = {line["sku"]: line for line in stocktake["lines"]}
     new_lines = []
     for (sku, location), counted in sorted(sums(lines, stocktake["location"]).items()):
@@ -88,6 +93,30 @@ def record_count(state: State, count: int, lines: Lines, add: bool = False) -> l
         note_count(state, (line["sku"], stocktake["location"]))
     put_lines(state, stocktake, new_lines)
     return new_lines
+
+
+def _check_not_counted_elsewhere(state: State, count: int, counted: Quantities) -> None:
+    """Reject if another open stocktake has a valid line for a level, entered within a day."""
+    entries = [
+        _last_entry(state, state.recordings[other["id"], line["sku"]])
+        for other in state.open_rows("counts")
+        for line in matching(other["lines"], superseded=False)
+        if other["id"] != count and (line["sku"], other["location"]) in counted
+    ]
+    if entries and state.time_us - max(entries).time_us < _DAY_US:
+        raise Rejection("rejected")
+
+
+def _last_entry(state: State, recording: Recording) -> Occurrence:
+    """Return the seq and time of a line's last entry. If that is archived, use the count's time."""
+    own = recording.occurrence
+    parts = recording.parts or LineParts(own, own, own)
+    seq = int(max(parts.earliest.seq, parts.first.seq, parts.last.seq))
+    if seq == state.seq:
+        return Occurrence(seq, state.time_us)
+    if seq <= state.archived_to:
+        return Occurrence(seq, parts.last.time_us)
+    return Occurrence(seq, state.history[seq].time_us)
 
 
 def _add_to_line(state: State, count: int, line: Row, more: int) -> Row:
