@@ -16,7 +16,7 @@ from random import Random
 from typing import Any
 
 import pytest
-from support.inventory.inventory_kit import Clock
+from support.inventory.inventory_kit import DAY_US, Clock
 from support.sweeps import sweep
 
 from distinv import DistinvError, InventoryStore, Line, calls
@@ -118,7 +118,7 @@ class ShelfSimulation:
 
     def reserve(self, key: Key, quantity: int) -> None:
         commit = self.random.random() < 0.5
-        order = self.store.reserve({key[0]: 2 * quantity}, location=key[1], ttl=1e6, commit=commit)
+        order = self.store.reserve({key[0]: 2 * quantity}, location=key[1], ttl=2e6, commit=commit)
         self.orders += [(order.id, key, quantity)] * 2
 
     def ship_half_an_order(self, *_: object) -> None:
@@ -150,6 +150,14 @@ class ShelfSimulation:
         if self.paperwork:
             self.paperwork.pop(self.random.randrange(len(self.paperwork)))()
 
+    def record_line(self, number: int, key: Key, quantity: int, **options: Any) -> None:
+        """Record a line. If another open stocktake has the item, wait until that is allowed."""
+        sku, location = key
+        others = [count for other, count in self.counts.items() if other != number]
+        if any(place == location and sku in times for place, times in others):
+            self.clock.now_us += DAY_US
+        self.store.record_count(number, {sku: quantity}, **options)
+
     def count(self, key: Key, quantity: int, **options: Any) -> int:
         """Enter a count in either way, and return the seq at which it was applied."""
         sku, location = key
@@ -157,7 +165,7 @@ class ShelfSimulation:
             options |= {"location": location, "force": True, "reason": "count"}
             return self.store.set_on_hand(sku, quantity, **options).seq
         stocktake = self.store.open_count(location=location)
-        self.store.record_count(stocktake, {sku: quantity}, **options)
+        self.record_line(stocktake.id, key, quantity, **options)
         return self.store.apply_count(stocktake).seq
 
     def spot_check(self, key: Key, quantity: int) -> None:
@@ -185,7 +193,7 @@ class ShelfSimulation:
         def enter(**options: Any) -> None:
             here = [number for number, count in self.counts.items() if count[0] == location]
             number = self.random.choice([*here, 0]) or self.store.open_count(location=location).id
-            self.store.record_count(number, {sku: counted}, **options)
+            self.record_line(number, key, counted, **options)
             self.counts.setdefault(number, (location, {}))[1][sku] = time_us
 
         self.book(enter)

@@ -4,8 +4,9 @@ import pytest
 from support.inventory.history_kit import HOUR_US, History, count
 from support.inventory.inventory_kit import DAY_US
 
-from distinv import InventoryStore, Rejected, calls
+from distinv import ImportRejected, InventoryStore, Rejected, calls
 from distinv.inventory.protocol.rejections import Reason
+from distinv.runtime.maintenance.restore import restore
 from distinv.wire.versions import Since
 
 
@@ -124,3 +125,31 @@ def test_lines_from_before_the_upgrade_block_each_other_until_one_is_removed():
     assert shop.attempt(mugs(first, add=True)).values == ("MUG", second)
     shop.run(calls.discard_count(second), mugs(first, add=True), calls.apply_count(first))
     assert shop.mugs() == 18
+
+
+@pytest.mark.slow
+def test_imported_count_sheet_is_rejected_whole_and_can_be_repeated(tmp_path):
+    sheet = tmp_path / "sheet.csv"
+    sheet.write_text("sku,on_hand\nCUP,2\nMUG,7\n")
+    with InventoryStore() as store:
+        store.execute([calls.put_item("MUG"), calls.put_item("CUP")])
+        first, second = store.open_count(), store.open_count()
+        store.record_count(first, {"MUG": 11})
+        with pytest.raises(ImportRejected, match="line 3: 'MUG' is already counted"):
+            store.import_file(sheet, kind="count", count=second.id, occurred_at="now")
+        assert store.get_count(second).lines == ()
+        store.discard_count(first)
+        store.import_file(sheet, kind="count", count=second.id, occurred_at="now")
+        assert len(store.get_count(second).lines) == 2
+
+
+@pytest.mark.slow
+def test_line_that_a_restore_has_reopened_blocks_again(tmp_path):
+    with InventoryStore(tmp_path / "backup") as store:
+        store.put_item("MUG")
+        first = store.open_count()
+        store.record_count(first, {"MUG": 11})
+        mistake = store.apply_count(first).seq
+    restored = restore(tmp_path / "backup", tmp_path / "node", cluster_name="shop", until=mistake)
+    with InventoryStore(restored.path) as store, pytest.raises(Rejected, match="stocktake 1"):
+        store.record_count(store.open_count(), {"MUG": 7})

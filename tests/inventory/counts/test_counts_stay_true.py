@@ -35,6 +35,9 @@ def an_hour_ago(store: CheckedStore) -> datetime:
 
 
 def recorded(store: CheckedStore, location: str = "main", **lines: int) -> Count:
+    """Record a stocktake, a day after any other that is open, so that they may share items."""
+    if any(other.state == "open" for other in store.iter_counts()):
+        after(store, days=1)
     count = store.open_count(location=location)
     store.record_count(count, lines)
     return count
