@@ -1,4 +1,5 @@
-// A copy of a tab's queue in the storage that outlives the tab, from which another tab continues.
+// A copy of a tab's queue or scanned list in the storage that outlives the tab, from which another
+// tab continues.
 //
 // A view renews its copy every second, and any visible tab takes over a copy that has become old.
 // The first tab may only be asleep, so it is told which entries it has lost. If both tabs still send
@@ -10,11 +11,14 @@ const ABANDONED_MS = 5000;
 const CLUSTER = document.body.dataset.cluster;
 
 class QueueBackup {
-  // Another inventory may later be served at the same address, and must not get these entries.
-  prefix = `backup ${document.body.dataset.root} ${CLUSTER} `;
-  key = this.prefix + crypto.getRandomValues(new Uint32Array(2)).join("-");
-  // The tab's own storage names the copy of its previous view under this key.
-  pointerKey = `backup ${document.body.dataset.root}`;
+  // Only copies with the same name are exchanged.
+  constructor(name = "backup") {
+    // The tab's own storage names the copy of its previous view under this key.
+    this.pointerKey = `${name} ${document.body.dataset.root}`;
+    // Another inventory may later be served at the same address, and must not get these entries.
+    this.prefix = `${this.pointerKey} ${CLUSTER} `;
+    this.key = this.prefix + crypto.getRandomValues(new Uint32Array(2)).join("-");
+  }
 
   // Replaces the copy of the tab's previous view. Returns the entries that the tab still has.
   resume(entries) {
@@ -41,7 +45,7 @@ class QueueBackup {
   }
 
   // Removes the copies that their tabs no longer renew, and returns their entries.
-  takeAbandoned() {
+  takeAbandoned({ onlyOne = false } = {}) {
     if (!CLUSTER || document.hidden) return [];
     const taken = [];
     for (const key of this.otherKeys()) {
@@ -51,6 +55,7 @@ class QueueBackup {
       store(key, undefined, "localStorage");
       store(`lost ${key}`, copy.entries.map((entry) => entry.id), "localStorage");
       taken.push(...copy.entries);
+      if (onlyOne) break;
     }
     return taken;
   }

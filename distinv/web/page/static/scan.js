@@ -4,6 +4,8 @@
 // to them. It is kept in the tab's storage, so that a reload loses nothing. The settings, such as
 // the kind and the location, change without the server, and a booking reads them from the screen.
 // The button therefore books what it names, even during an outage.
+//
+// If the tab is closed, the next scan screen takes over its list; see queue-backup.js.
 "use strict";
 
 const SLOW_MS = 1500;
@@ -35,12 +37,15 @@ class ScanScreen {
   isShown = true;
   // Until this cluster time, the last booking returns to the form if it is refused.
   watchedUntil = 0;
+  // Whether somebody works here, whose next scan must not join the list of another tab.
+  isInUse = false;
 
   constructor(form) {
     this.form = form;
     this.code = form.elements.code;
     this.path = form.getAttribute("action").split("?")[0];
     this.storageKey = `draft ${this.path} ${form.dataset.owner}`;
+    this.backup = new QueueBackup(`list ${form.dataset.owner}`);
     this.draft = { fields: fieldsOf(form), steps: [], lines: linesOf(form) };
   }
 
@@ -54,7 +59,7 @@ class ScanScreen {
   start() {
     this.listen();
     this.listenToUnsentRows();
-    const stored = readStored(this.storageKey);
+    const [stored] = this.backup.resume([readStored(this.storageKey)].filter(Boolean));
     const givenCodes = [...this.form.querySelectorAll("#draft-lines [data-key=code]")];
     // The form has lines if the address carries a draft, for browsers without JavaScript. Otherwise
     // they are from a scan that the browser submitted before this script had loaded.
@@ -71,11 +76,47 @@ class ScanScreen {
       if (!hasLines(stored) && isPrepared) {
         stored.fields = withFields(stored.fields, this.settings());
       }
-      this.open({ ...stored, steps: stored.steps.filter((step) => !step.isRestore) });
-      this.followList();
+      this.restore(stored);
       if (!isFromAddress) this.draft.steps.push(...givenCodes.map((field) => ({ code: field.value })));
     }
     this.send();
+    this.exchangeWithOtherTabs();
+    setInterval(() => this.exchangeWithOtherTabs(), RETRY_MS);
+  }
+
+  restore(stored) {
+    this.open({ ...stored, steps: stored.steps.filter((step) => !step.isRestore) });
+    this.followList();
+  }
+
+  // --- other tabs -------------------------------------------------------------------------------
+
+  // Returns the draft as it is stored. A tab has only one list, so the id is always the same.
+  storedDraft() {
+    return { ...this.draft, id: "list", chosen: document.body.dataset.location };
+  }
+
+  backUp() {
+    this.backup.write(hasLines(this.draft) ? [this.storedDraft()] : []);
+  }
+
+  exchangeWithOtherTabs() {
+    this.giveUpTakenList();
+    this.backUp();
+    if (this.isInUse || hasLines(this.draft)) return;
+    const [list] = this.backup.takeAbandoned({ onlyOne: true });
+    if (!list) return;
+    this.restore(list);
+    byId("taken-over").hidden = false;
+    this.send();
+  }
+
+  // Another tab may have taken over the list while this one was asleep.
+  giveUpTakenList() {
+    if (this.backup.withoutLost([this.storedDraft()]).length) return;
+    this.startDraft();
+    this.isInUse = false;
+    this.save();
   }
 
   listen() {
@@ -90,6 +131,8 @@ class ScanScreen {
     });
     form.addEventListener("submit", (event) => {
       event.preventDefault();
+      this.giveUpTakenList();
+      this.isInUse = true;
       const action = event.submitter ? event.submitter.value : "add";
       if (action.startsWith("book") && !this.hasValidHeader()) return;
       this.withdrawOffer();
@@ -100,6 +143,7 @@ class ScanScreen {
       this.send();
     });
     form.addEventListener("input", (event) => {
+      this.isInUse = true;
       if (event.target === code || event.target.closest("#unsent")) return;
       if (event.target.name === "location" || event.target.closest("#draft-lines")) this.withdrawOffer();
       if (event.target.name === "location") this.offerDestinations();
@@ -268,6 +312,7 @@ class ScanScreen {
 
   startDraft() {
     this.clearLines();
+    byId("taken-over").hidden = true;
     this.draft = { fields: fieldsOf(this.form), steps: [], lines: [] };
     this.isShown = true;
   }
@@ -362,8 +407,9 @@ class ScanScreen {
 
   save() {
     this.followLocation();
-    const isStored = store(this.storageKey, { ...this.draft, chosen: document.body.dataset.location });
+    const isStored = store(this.storageKey, this.storedDraft());
     if (!isStored) store(this.storageKey, null); // A reload must not bring back lines that were booked.
+    this.backUp();
     this.showProgress();
   }
 
@@ -511,4 +557,5 @@ class ScanScreen {
   }
 }
 
-if (byId("draft")) new ScanScreen(byId("draft")).start();
+const scanScreen = byId("draft") && new ScanScreen(byId("draft"));
+scanScreen?.start();
