@@ -56,6 +56,17 @@ async def test_download_of_low_stock_at_a_workplace_has_both_figures(shop):
     assert (line["Available"], line["Available at all locations"]) == (10, 25)
 
 
+async def test_low_stock_at_a_workplace_has_the_items_that_never_had_stock(shop):
+    for sku in "NEW", "UNWATCHED", "OF-LEEDS":
+        await shop.client.put_item(sku)
+    await shop.client.receive({"OF-LEEDS": 1}, location="leeds")
+    for sku in "NEW", "OF-LEEDS":
+        await shop.client.set_reorder_point(sku, 5)
+    (line,) = await download(shop, "stock", "location=york&show=low")
+    assert line["SKU"] == "NEW"
+    assert await download(shop, "stock", "location=york&show=sold-out") == []
+
+
 async def test_reference_is_found_at_another_location(shop):
     address = "/ui/orders?location=york&reference=a-7"
     version = (await shop.get(address)).headers["etag"]

@@ -17,7 +17,7 @@ _CUT_CHOICES = """[...document.querySelectorAll("[name=by], [name=dated_by]")].f
     select.style.maxWidth = "none";
     return select.offsetWidth > shown;
 }).map((select) => select.name)"""
-_CROWDED_TABS = """[...document.querySelectorAll("header nav > *, .tabs > *")].filter((tab) => {
+_CROWDED_TABS = """[...document.querySelectorAll("nav > *, .tabs > *")].filter((tab) => {
     const label = document.createRange();
     label.selectNodeContents(tab);
     const box = tab.getBoundingClientRect();
@@ -91,6 +91,7 @@ def test_choices_of_the_report_are_not_cut_off(phone, language):
 @pytest.mark.parametrize("language", ["en", "de"])
 def test_navigation_and_tabs_have_room_for_their_labels(shop, phone, language):
     count = shop.client.open_count()
-    for view in "orders?", "incoming?", "scan?", "history?", f"stocktake?id={count.id}":
-        phone.open(f"/ui/{view}&lang={language}")
+    views = "orders?", "incoming?", "scan?", "history?", f"stocktake?id={count.id}"
+    for view in "/?", *[f"/ui/{view}" for view in views]:
+        phone.open(f"{view}&lang={language}")
         assert phone.page.evaluate(_CROWDED_TABS) == [], view
