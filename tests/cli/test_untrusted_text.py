@@ -150,9 +150,10 @@ def test_notices_and_barcodes_sanitize_untrusted_names(shop: CommandLine) -> Non
     check(shop("items", "put", sku, "--barcode", ESCAPE), ESCAPE)
     check(shop("items", "find", ESCAPE), ESCAPE)
     first, second = (str(shop("count", "open", "--json").json["id"]) for _ in range(2))
-    for number in (first, second):
-        check(shop("count", "add", number, f"{sku}=5"), ESCAPE)
+    check(shop("count", "add", second, f"{sku}=5"), ESCAPE)
+    check(shop("count", "add", first, f"{sku}=5"), ESCAPE, status=1)
     shop("count", "apply", second)
+    check(shop("count", "record", first, f"{sku}=5", "--occurred-at", "2020-01-01T08:00"), ESCAPE)
     check(shop("count", "apply", first), ESCAPE)
     check(shop("receive", f"{sku}=1", "--occurred-at", "2020-01-01T08:00"), ESCAPE)
     order = str(shop("reserve", f"{sku}=1", "--json").json["id"])

@@ -67,8 +67,8 @@ def test_occurred_at_requires_a_time_of_day(shop: CommandLine, text: str) -> Non
 @pytest.mark.slow
 def test_superseded_line_is_marked_and_skipped(shop: CommandLine) -> None:
     stocked(shop, "twice-1")
-    first, second = recorded(shop, "twice-1=12"), recorded(shop, "twice-1=13")
-    shop("count", "apply", second)
+    shop("count", "apply", recorded(shop, "twice-1=13"))
+    first = recorded(shop, "twice-1=12", *EARLIER)
     _, head, _, row = shop("count", "show", first).out.splitlines()
     assert (head.split()[-1], row.split()[-1]) == ("superseded", "yes")
     assert shop("count", "apply", first).out.splitlines()[-1] == (

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 from support.files.reports import report_of
+from support.inventory.inventory_kit import DAY_US, Clock
 
 from distinv import ImportReport, InventoryStore, Line, calls
 
@@ -56,9 +57,11 @@ def test_superseded_line_can_be_counted_again_by_an_import(shop: InventoryStore)
 @pytest.mark.slow
 def test_set_import_fits_beside_full_stocktakes(stocktakes: int, import_id: str | None) -> None:
     skus = [f"S{number:04}" for number in range(5_000)]
-    with InventoryStore() as store:
+    clock = Clock()
+    with InventoryStore(clock=clock) as store:
         store.execute([calls.put_item(sku) for sku in skus])
         for _ in range(stocktakes):
+            clock.now_us += DAY_US  # Only then may another stocktake count the same items.
             store.record_count(count := store.open_count(), dict.fromkeys(skus, 1))
         rows = " ".join(["sku,on_hand", *[f"{sku},7" for sku in skus[::10]]])
         report = load(store, "set", rows, import_id=import_id)

@@ -17,7 +17,7 @@ from distinv.inventory.apply import counting, timeline
 from distinv.inventory.protocol.rejections import Reason
 from distinv.model import datetime_of
 from distinv.wire.batch import ClusterSettings
-from distinv.wire.versions import Since
+from distinv.wire.versions import NEWEST_PROTOCOL, Since
 
 
 def mugs_in(shop):
@@ -227,7 +227,11 @@ def test_movement_between_two_counts_of_one_command_is_not_lost(shop, count):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("is_back_dated", [False, True])
-def test_later_of_two_counts_in_one_command_wins_in_any_order_of_applying(shop, is_back_dated):
+def test_later_of_two_counts_in_one_command_wins_in_any_order_of_applying(
+    shop, is_back_dated, monkeypatch
+):
+    # Stocktakes that were recorded before this rule can still share an item.
+    monkeypatch.setattr(Since, "ONE_OPEN_LINE", NEWEST_PROTOCOL + 1)
     for kinds, order in product(product(["sheet", "set"], repeat=2), permutations([5, 7, 99])):
         at, steps, sheets = shop.moment() if is_back_dated else None, [], {}
         for kind, units in zip(kinds, [5, 7], strict=True):
