@@ -1,7 +1,6 @@
 """The page of a shop that has purchase orders and goods in transit."""
 
 import csv
-import re
 
 import pytest
 from support.web.asgi_shop import MUG
@@ -10,9 +9,7 @@ from support.web.scan_screen import visit
 from support.web.tab import Tab
 
 from distinv import TRANSIT
-from distinv.inventory.protocol.rejections import Reason
 from distinv.testing import jumping_clock
-from distinv.web.page.language import LANGUAGES
 
 pytestmark = pytest.mark.anyio
 
@@ -117,9 +114,3 @@ async def test_days_of_supply_include_the_incoming_goods_that_no_order_awaits(sh
     await tab.open("/ui/download?table=reorder")
     headings, row = csv.reader(tab.html.splitlines())
     assert (headings[-1], row[-1]) == ("Incoming", "7")
-
-
-def test_english_rewordings_belong_to_rejections_and_name_no_arguments():
-    templates = LANGUAGES["en"].templates
-    assert templates.keys() <= {reason.template for reason in Reason}
-    assert [text for text in templates.values() if re.search("[=_`]", text)] == []

@@ -68,6 +68,7 @@ def test_no_text_of_the_page_or_the_importer_names_a_python_call(language):
 def test_each_english_wording_replaces_a_template_and_keeps_its_fields():
     for template, wording in LANGUAGES["en"].templates.items():
         assert template in LANGUAGES["de"].templates
+        assert not re.search("[=_`]", wording)
         assert re.findall(r"\{.*?\}", wording) == re.findall(r"\{.*?\}", template)
 
 
