@@ -55,7 +55,7 @@ def stock_results(store):
 def file_results(store, folder):
     path = folder / "delivery.csv"
     path.write_text("sku,quantity\nMUG,2\n")
-    report = store.import_file(path, kind="receive", occurred_at="now")
+    report = store.import_file(path, kind="receive", occurred_at="now", against="PO-7")
     yield report
     yield store.undo_import(report.import_id)
     path.write_text("order,sku,quantity,status\n1,MUG,1,odd\n2,VASE,1,shipped\n")
