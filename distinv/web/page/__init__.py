@@ -20,6 +20,6 @@ The code uses these words:
 - The *queue* is in the browser (`static/queue.js`), and keeps scans and bookings until they have
   been sent. They may therefore arrive long after they were made.
 
-On a first reading, skip `queued`, `queued_counts` and `cluster_clock` (late entries), `language`
+On a first reading, skip `queued` and `cluster_clock` (late entries), `language`
 and its TOML files (translations), `multipart`, `spreadsheets`, `chart` and `migrations/`.
 """
