@@ -39,7 +39,9 @@ async def with_room(visit: Visit, location: str, lines: int = 1) -> StocktakeCop
     return None
 
 
-async def join(visit: Visit, location: str, lines: int = 1, key: str | None = None) -> StocktakeCopy:
+async def join(
+    visit: Visit, location: str, lines: int = 1, key: str | None = None
+) -> StocktakeCopy:
     """Return an open stocktake of the location that can take more lines, or else open one."""
     if stocktake := await with_room(visit, location, lines):
         return stocktake

@@ -157,7 +157,7 @@ async def test_superseded_line_shows_no_difference_and_needs_a_new_total(shop):
     await shop.client.set_on_hand("MUG", 4, force=True)
     html = await shop.text(COUNT, if_none_match=version)
     assert cells(html, "lines")[1][:4] == [await mug_with_time(), "5", "9", "Superseded"]
-    assert b"Enter a new total" in (await shop.post(COUNT, code="MUG")).body
+    assert b"Count again" in (await shop.post(COUNT, code="MUG")).body
     await shop.post(COUNT, code="MUG", total="2")
     await shop.post(COUNT, code="MUG")
     assert cells(await shop.text(COUNT), "lines")[1][:4] == [await mug_with_time(), "4", "3", "−1"]

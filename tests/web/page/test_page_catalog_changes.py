@@ -61,7 +61,7 @@ async def test_decimals_cannot_change_under_a_counted_line(shop):
     await shop.client.record_count((await shop.client.open_count()).id, {"TEA": 5})
     refused = await send(shop, await visit(shop, EDIT), scale="3")
     assert "stocktake 1 has counted this item" in refused.text
-    await submit(shop, "/ui/stocktake?id=1&sku=TEA", action="remove", difference=5)
+    await submit(shop, "/ui/stocktake?id=1&sku=TEA", action="again", difference=5)
     await send(shop, refused)
     assert (await shop.client.get_item("TEA")).scale == 3
 

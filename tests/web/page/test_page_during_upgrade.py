@@ -54,7 +54,7 @@ async def test_one_less_keeps_the_time_and_the_device_of_a_line(client, tab):
         assert tab.status == 200
     (line,) = (await client.get_count(1)).lines
     assert (line.counted, line.variance) == (8, -2)
-    assert "replaced the earlier count of 8" in await send(tab, "scan", code="MUG", total="7")
+    assert "8 + 7 = 15" in await send(tab, "scan", code="MUG", total="7")
 
 
 async def test_one_less_removes_a_line_with_its_last_unit(client, tab):

@@ -464,7 +464,7 @@ async def test_stocktake_adds_kits_even_with_a_total(shop):
     screen = await visit(shop, COUNT)
     for _ in range(2):
         added = await send(screen, "scan", code="CASE", total="2")
-        assert "Cola (CAN): +48 → 75 counted" in added.text
+        assert "Cola (CAN): +48 → 3 + 24 + 48 = 75 counted" in added.text
     other = await send(screen, "scan", code="CASE", total="3")
     assert "already booked with other values" in other.text
     assert "Flour (FLOUR): +0.75 kg → 0.75 kg counted" in (await scan(shop, "SET")).text
@@ -477,23 +477,10 @@ async def test_total_of_no_kits_does_not_write_off_their_parts(shop):
     assert await counted(shop) == {}
 
 
-@pytest.mark.parametrize(("answer", "cans"), [("shelf", 51), ("recount", 3)])
-async def test_total_of_a_part_asks_before_it_replaces_the_kits(shop, answer, cans):
+async def test_total_of_loose_units_adds_to_the_kits(shop):
     await shop.client.open_count()
     await scan(shop, "CASE", total="2")
-    asked = await scan(shop, "CAN", total="3")
-    assert "48 × Cola (CAN) includes cases or sets" in asked.text
-    assert "is_first" not in asked.html
-    assert await counted(shop) == {"CAN": 48}
-    await send(asked, "scan", overlap=answer)
-    assert await counted(shop) == {"CAN": cans}
-
-
-async def test_total_of_a_part_corrects_its_loose_units_without_a_question(shop):
-    await shop.client.open_count()
-    await scan(shop, "CAN", total="30")
-    await scan(shop, "CAN", total="3")
-    assert await counted(shop) == {"CAN": 3}
+    assert "48 + 3 = 51" in (await scan(shop, "CAN", total="3")).text
 
 
 async def test_one_less_takes_back_a_whole_kit_once(shop):
@@ -515,16 +502,6 @@ async def test_one_less_leaves_all_parts_alone_if_one_has_changed(shop):
     await scan(shop, "MUG")
     assert "The line has changed" in (await send(screen, "take-back")).text
     assert await counted(shop) == {"MUG": 3, "FLOUR": 750}
-
-
-async def test_queued_scan_of_a_kit_is_not_added_to_a_newer_total_of_a_part(shop):
-    await shop.client.open_count()
-    await scan(shop, "MUG", total="5")
-    time = queued_at(datetime.now(UTC) - timedelta(seconds=30))
-    assert "MUG was counted again" in (await scan(shop, "SET", **time)).text
-    assert await counted(shop) == {"MUG": 5}
-    await scan(shop, "SET", other_shelf="yes", **time)
-    assert await counted(shop) == {"MUG": 7, "FLOUR": 750}
 
 
 async def test_scan_of_a_kit_names_the_part_whose_line_is_superseded(shop):

@@ -75,7 +75,7 @@ def test_queued_sale_and_count_of_a_kit_are_booked_once(shop):
         phone.responses_to_lose = 2
         phone.reconnect()
         assert phone.refusals() == []
-    expect(counter.page.locator("#last")).to_contain_text("CAN: +24 → 26 counted")
+    expect(counter.page.locator("#last")).to_contain_text("CAN: +24 → 2 + 24 = 26 counted")
     check_is_usable(counter.page)
     (line,) = shop.client.get_count(1).lines
     assert (line.counted, line.expected, shop.client.available("CAN")) == (26, 26, 26)

@@ -401,8 +401,8 @@ async def test_stray_scan_is_taken_back_once_and_keeps_later_sales(shop):
     for _ in range(2):
         assert (await shop.post(line, action="take-back", difference=1, key="k")).status == 303
     assert await counted(shop) == {"MUG": 0}
-    assert b"has changed" in (await shop.post(line, action="remove", difference=1)).body
-    removed = await shop.post(line, action="remove", difference=0)
+    assert b"has changed" in (await shop.post(line, action="again", difference=1)).body
+    removed = await shop.post(line, action="again", difference=0)
     assert "Line removed: 5 × Blue mug (MUG)." in await shop.text(removed.headers["location"])
     assert await counted(shop) == {}
     await shop.post(COUNT, code="MUG")
@@ -521,7 +521,7 @@ async def test_buttons_follow_the_rights_and_locations_of_the_credential(shop):
         paths = "/", MUG, EDIT, "/ui/order?id=1", COUNT, REVIEW
         html = "".join([await shop.text(path) for path in paths])
         html += (await shop.post(COUNT, code="?")).body.decode()
-        labels = "New item", "Edit the item", "Save", "Ship", "Remove line", "Assign to an item"
+        labels = "New item", "Edit the item", "Save", "Ship", "Count again", "Assign to an item"
         return [
             label for label in labels if re.search(f'>{label}</(a|button)>|title="{label}"', html)
         ]
@@ -530,7 +530,7 @@ async def test_buttons_follow_the_rights_and_locations_of_the_credential(shop):
     await shop.client.record_count(await shop.client.open_count(), {"MUG": 1})
     assert len(await buttons()) == 6
     await shop.sign_in(make_credential(KEY, make_claims("a", "read,sell,count")))
-    assert await buttons() == ["Ship", "Remove line"]
+    assert await buttons() == ["Ship", "Count again"]
     await shop.sign_in(make_credential(KEY, make_claims("b", "read,sell,count", locations=["x"])))
     assert await buttons() == []
 

@@ -86,7 +86,8 @@ def test_time_in_doubt_stops_only_the_scans_of_an_item_that_moved(shop):
     phone.reconnect()
     assert lines(shop) == {"MUG": (1, 10)}
     phone.page.reload()
-    expect(phone.page.locator("#refused p")).to_contain_text(["uncertain", "unknown", "unknown"])
+    expect(phone.page.locator("#refused p")).to_contain_text(["uncertain", "unknown"])
+    expect(phone.page.locator("#refused")).to_contain_text("1 × CUP (2×)")
     phone.press("Dismiss all")
     assert phone.refusals() == []
 
@@ -112,7 +113,7 @@ def test_late_sale_in_a_period_of_doubt_is_ordered_or_warned_of(shop, sleeps_aga
         assert lines(shop) == {"MUG": (10, 10)}
 
 
-def test_queued_scans_never_add_to_a_newer_total_silently(shop):
+def test_review_asks_about_queued_scans_that_add_to_a_newer_count(shop):
     phone = shop.phone(COUNT)
     colleague = shop.phone(COUNT)
     phone.is_connected = False
@@ -124,12 +125,10 @@ def test_queued_scans_never_add_to_a_newer_total_silently(shop):
     colleague.settle()
     phone.responses_to_lose = 1
     phone.reconnect()
-    assert lines(shop) == {"MUG": (10, 10), "CUP": (8, 10), "JUG": (1, 10)}
-    phone.page.locator("#refused > div", has_text="CUP").get_by_text("Another shelf").first.click()
-    phone.settle()
     assert lines(shop) == {"MUG": (10, 10), "CUP": (10, 10), "JUG": (3, 10)}
-    (warning,) = phone.refusals()
-    assert "MUG add to a newer count" in warning
+    assert phone.refusals() == []
+    phone.open(f"{COUNT}&show=review")
+    assert phone.read("#sums p b") == ["JUG: 1 + 2 = 3"]
 
 
 def test_queue_waits_for_its_author(shop):

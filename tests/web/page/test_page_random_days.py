@@ -21,14 +21,7 @@ DAYS = int(os.environ.get("DISTINV_PAGE_DAYS", "3"))
 EVENTS_PER_DAY = 12
 SKUS = ("MUG", "CUP")
 OTHER_LOCATION = {"main": "back", "back": "main"}
-RECOUNT = "A recount: replace the count"
-JUSTIFIED_REFUSALS = (
-    "was counted again",
-    "is superseded",
-    "clock was changed",
-    "Count them again",
-    "add to a newer count",
-)
+JUSTIFIED_REFUSALS = "is superseded", "clock was changed", "Count them again"
 
 
 class Day:
@@ -75,13 +68,6 @@ class Day:
         for phone in self.phones:
             if phone.is_connected and self.is_cluster_up:
                 phone.settle()
-                self.answer_questions(phone)
-
-    def answer_questions(self, phone):
-        """Say that a count is a recount. This shop keeps each item on a single shelf."""
-        while RECOUNT in phone.read("#refused button"):
-            phone.press(RECOUNT)
-            phone.settle()
 
     def go(self, phone, path):
         """Open a screen, and return whether that was possible."""
@@ -191,7 +177,24 @@ class Day:
             for _offer in phone.read("#bookings [data-do=report]"):
                 phone.press("Yes, book anyway")
                 phone.settle()
+        self.follow_advice()
         self.shop.client.apply_count(self.stocktake)
+
+    def follow_advice(self):
+        """Count again where the page suggests it. This shop keeps each item on a single shelf."""
+        superseded = [
+            text for phone in self.phones for text in phone.refusals() if "is superseded" in text
+        ]
+        address = f"/ui/stocktake?id={self.stocktake.id}"
+        phone = self.shop.phone(f"{address}&show=review")
+        advice = " ".join([*superseded, *phone.read("#sums p b")])
+        for sku in SKUS:
+            if sku in advice:
+                phone.open(address)
+                phone.page.get_by_role("button", name=f"Count again: {sku}").click()
+                phone.page.wait_for_url("**last=*")
+                phone.count_total(sku, self.shelf[sku, "main"])
+                phone.settle()
 
     def errors(self):
         """Return the shelf minus the booked stock, for each level at which they differ."""
@@ -218,8 +221,8 @@ def units_in(refusal, sku, location):
 def is_excused(sku, location, refusals, *, was_counted):
     """Return whether the refusals of this very item account for an error in its stock."""
     for text in refusals:
-        if re.search("was counted again|is superseded", text):
-            continue  # The newer count must have given the right figure.
+        if "is superseded" in text:
+            continue  # The recount must have given the right figure.
         units = units_in(text, sku, location)
         if was_counted and location == "main":  # The other messages are about a count.
             is_its_count = re.search(rf"Stocktake \d+ · \d+ × {sku}", text)
@@ -260,10 +263,6 @@ def test_random_day_ends_at_the_shelf_or_with_a_refusal(browser, summary, seed):
     story = "\n".join([*day.diary, *refusals])
     for text in refusals:
         assert any(reason in text for reason in JUSTIFIED_REFUSALS), story
-        if "was counted again" in text:
-            assert any(day.counted[sku] > 1 for sku in SKUS if sku in text), story
-        if "add to a newer count" in text:
-            assert any(0 in day.found_units[sku] for sku in SKUS if sku in text), story
     for (sku, location), error in errors.items():
         was_counted = bool(day.found_units[sku])
         assert is_excused(sku, location, refusals, was_counted=was_counted), (

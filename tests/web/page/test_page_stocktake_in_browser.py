@@ -11,8 +11,6 @@ pytestmark = IN_BROWSER
 expect.set_options(timeout=30_000)
 
 COUNT = "/ui/stocktake?id=1"
-QUESTION = "another shelf, or a recount"
-RECOUNT = "A recount: replace the count"
 
 
 def hours_ago(hours):
@@ -40,17 +38,8 @@ def counted(shop):
 def look(phone, name):
     phone.page.set_viewport_size(SCREEN)
     if folder := os.environ.get("DISTINV_SCREENSHOTS"):
-        phone.page.screenshot(path=f"{folder}/stocktake-{name}.png")
+        phone.page.screenshot(path=f"{folder}/stocktake-{name}.png", full_page=True)
     assert phone.page.evaluate("document.documentElement.scrollWidth <= innerWidth")
-
-
-def answer(phone, button):
-    phone.settle()
-    (question,) = phone.refusals()
-    assert QUESTION in question
-    phone.press(button)
-    phone.settle()
-    assert phone.refusals() == []
 
 
 def set_time(phone, text):
@@ -77,50 +66,83 @@ def test_time_of_the_count_stays_with_the_stocktake_and_the_device(shop):
     assert shop.client.available("SPOON") == 87
 
 
-def test_total_of_another_shelf_is_added_after_one_question(shop):
+def test_second_shelf_shows_the_sum_and_the_review_asks_about_it(shop):
     first, second = shop.phone(COUNT), shop.phone(COUNT)
     first.scan(*["MUG"] * 12, "SPOON")
     first.settle()
-    second.count_total("MUG", 8)
-    second.settle()
-    look(second, "total-question")
-    expect(second.page.get_by_role("button", name="Review the differences")).to_be_disabled()
     second.responses_to_lose = 1
-    answer(second, "Another shelf: add my total")
-    second.page.reload()
-    second.count_total("SPOON", 99)
+    second.count_total("MUG", 77)
+    expect(second.page.locator("#last .warn")).to_contain_text("12 + 77 = 89")
+    expect(second.page.locator("#lines .parts li")).to_have_count(3)
+    look(second, "sum")
+    for button in second.page.locator("button.small").all():
+        box = button.bounding_box()
+        assert min(box["width"], box["height"]) >= 44
+    second.page.locator("#last").get_by_role("button", name="Remove this part").last.click()
+    expect(second.page.locator("#last .good .large")).to_have_text("12")
+    second.page.wait_for_load_state()
+    second.count_total("MUG", 7)
     second.settle()
-    assert counted(shop) == {"MUG": 20, "SPOON": 100}
-    expect(second.page.locator("#answer")).to_contain_text("add to those of others")
-    look(second, "total-added")
-    first.count_total("MUG", 19)  # This would silently drop the other shelf.
-    answer(first, RECOUNT)
-    assert counted(shop)["MUG"] == 19
+    second.open(f"{COUNT}&show=review")
+    look(second, "review")
+    second.page.get_by_label("No, these are different goods").check()
+    second.press("Book the differences")
+    expect(second.page.locator("#booked")).to_be_visible()
+    assert shop.client.available("MUG") == 19
 
 
-@pytest.mark.parametrize("is_offline", [False, True])
-def test_scans_of_a_recount_replace_the_count_after_one_question(shop, is_offline):
-    first, second = shop.phone(COUNT), shop.phone(COUNT)
-    first.scan("CLOCK", "CLOCK", "CLOCK", "MUG", "MUG", "MUG")
-    first.settle()
-    second.is_connected = not is_offline
-    second.scan("CLOCK", "CLOCK", "MUG", "CLOCK", "MUG")
-    shop.skip(30)
-    second.reconnect()
-    look(second, "scan-question")
-    second.responses_to_lose = 2
-    answer(second, RECOUNT)
-    assert counted(shop) == {"CLOCK": 3, "MUG": 2}
-    second.count_total("MUG", 5)
-    expect(second.page.locator("#last")).to_contain_text("replaced the earlier count of 2")
+def test_count_again_in_the_review_starts_from_nothing_whatever_is_scanned_first(shop):
+    phone = shop.phone(COUNT)
+    phone.count_total("MUG", 19)
+    phone.count_total("MUG", 19)
+    phone.settle()
+    phone.open(f"{COUNT}&show=review")
+    phone.page.locator("#sums").get_by_role("button", name="Count again").click()
+    expect(phone.page.locator("#last")).to_contain_text("Line removed: 38")
+    phone.page.wait_for_load_state()
+    phone.scan("CLOCK")
+    phone.count_total("MUG", 19)
+    phone.settle()
+    assert counted(shop) == {"CLOCK": 1, "MUG": 19}
 
 
-@pytest.mark.parametrize("total", [46, 1200])
-def test_enter_after_a_total_leads_to_the_code(shop, total):
+def test_scans_for_a_booked_stocktake_share_a_row_and_move_to_an_open_one(shop):
+    phone = shop.phone(COUNT)
+    phone.scan(*["MUG"] * 5)
+    phone.settle()
+    phone.is_connected = False
+    phone.scan(*["MUG"] * 7)
+    shop.client.apply_count(1)
+    phone.reconnect()
+    expect(phone.page.locator("#summary")).to_contain_text("Applied")
+    expect(phone.page.locator("#refused small")).to_have_text(["Stocktake 1 · 1 × MUG (7×)"])
+    look(phone, "closed")
+    phone.page.get_by_role("button", name="Add to the open stocktake").click()
+    expect(phone.page.locator("h1")).to_contain_text("Stocktake 2")
+    expect(phone.page.locator("#last")).to_contain_text("5 + 7 = 12")
+    shop.client.apply_count(2)
+    assert shop.client.available("MUG") == 12
+
+
+def test_item_of_another_open_stocktake_offers_to_continue_or_discard_it(shop):
+    shop.client.record_count(1, {"MUG": 11})
+    phone = shop.phone("/ui/stocktakes?lang=de")
+    look(phone, "continue")
+    phone.open(f"/ui/stocktake?id={shop.client.open_count().id}&lang=en")
+    phone.count_total("MUG", 7)
+    expect(phone.page.get_by_role("link", name="Discard stocktake 1")).to_be_visible()
+    look(phone, "rival")
+    phone.page.get_by_role("button", name="Add to the open stocktake").click()
+    expect(phone.page.locator("#last")).to_contain_text("11 + 7 = 18")
+    assert counted(shop) == {"MUG": 18}
+
+
+@pytest.mark.parametrize(("typed", "total"), [("1200", 1200), ("12+8", 20)])
+def test_enter_after_a_total_leads_to_the_code(shop, typed, total):
     phone = shop.phone(COUNT)
     phone.page.get_by_label("Total (optional)").click()
-    phone.page.keyboard.type(f"{total}\nMUG\n")
-    expect(phone.page.locator("#lines tbody tr")).to_have_count(1)
+    phone.page.keyboard.type(f"{typed}\nMUG\n")
+    expect(phone.page.locator("#lines .parts li")).to_have_count(1)
     look(phone, f"enter-{total}")
     assert (counted(shop), phone.refusals()) == ({"MUG": total}, [])
 
@@ -130,12 +152,12 @@ def test_second_person_who_presses_one_less_is_told_that_the_line_has_changed(sh
     first, second = shop.phone(COUNT), shop.phone(COUNT)
     second.page.get_by_label("Live updates").uncheck()
     first.page.get_by_role("button", name="One less").click()
-    expect(first.page.locator("#last b")).to_have_text("21")
+    expect(first.page.locator("#last .large")).to_have_text("21")
     second.page.get_by_role("button", name="One less").click()
     expect(second.page.locator("#problem")).to_contain_text("The line has changed")
     look(second, "one-less")
     second.page.get_by_role("button", name="One less").click()
-    expect(second.page.locator("#last b")).to_have_text("20")
+    expect(second.page.locator("#last .large")).to_have_text("20")
 
 
 def test_stocktake_that_a_colleague_books_loses_its_forms_and_shows_its_undo(shop):
@@ -160,7 +182,8 @@ def test_item_that_sold_more_than_was_counted_is_counted_again_now(shop):
     phone.press("Book the differences")
     expect(phone.page.locator("#problem")).to_contain_text("more was sold or removed than was")
     look(phone, "more-sold")
-    phone.page.get_by_role("link", name="Count MUG again").click()
+    phone.page.get_by_role("button", name="Count MUG again").click()
+    expect(phone.page.locator("#last")).to_contain_text("Line removed: 4")
     expect(phone.page.locator("[name=code]")).to_be_focused()
     phone.page.wait_for_load_state()
     phone.scan("MUG", "MUG")
