@@ -67,9 +67,11 @@ async def continuation(
         booked = [refusing.lines[sku] for sku in uncopied if sku in refusing.lines]
     levels = [(line.sku, location) for line in booked]
     latest = await latest_counts(backend_of(visit.client), levels)
-    for level in levels:
+    for line in booked:
+        count = latest.get((line.sku, location))
         # Applying gave the stocktake its last version.
-        if level not in latest or latest[level].applied_seq != refusing.header.version:
+        is_latest = count is not None and count.applied_seq == refusing.header.version
+        if not is_latest or (target and line.sku in target.lines):
             raise FormError(_("Not counted: this item has a newer count. Count all of it again."))
     target = target or await join(visit, location, len(skus))
     copies: list[calls.Call[Any]] = [

@@ -154,7 +154,9 @@ async def test_removed_part_takes_its_time_with_it(shop, tabs):
 async def test_line_stays_uncertain_if_goods_moved_during_a_remaining_part(shop, tabs):
     tab, _ = tabs
     await send(tab, "scan", code="MUG")
+    await anyio.sleep(1)  # This is virtual time.
     await shop.client.purchase({"MUG": 1})
+    await anyio.sleep(1)
     await send(tab, "scan", code="MUG")
     await send(tab, "scan", code="MUG", total="55")
     await remove_part(tab, 1)
@@ -171,8 +173,8 @@ async def test_total_that_release_2_0_has_sent_is_not_added_again(shop, tabs):
 
 async def test_scans_do_not_displace_the_latest_movements(shop, tabs):
     for _ in range(RECENT_ROWS):
-        receipt = await shop.client.record_count(1, {"MUG": 1}, add=True)
-    await shop.stock.wait(receipt.seq)
+        await shop.client.record_count(1, {"MUG": 1}, add=True)
+    await shop.stock.wait((await shop.client.get_count(1)).version)
     assert "No movements." not in await shop.text("/")
 
 
