@@ -147,20 +147,18 @@ async def test_late_movement_is_shown_as_already_counted(shop):
 
 
 @pytest.mark.slow
-async def test_superseded_line_shows_no_difference_and_needs_a_new_total(shop):
-    async def mug_with_time():
-        (line,) = (await shop.client.get_count(1)).lines
-        return f"Blue mug MUG {line.counted_at.astimezone():%Y-%m-%d %H:%M}"
-
+async def test_superseded_line_shows_no_difference_and_must_be_counted_again(shop):
     await shop.client.record_count(await shop.client.open_count(), {"MUG": 9})
     version = (await shop.get(COUNT)).headers["etag"]
     await shop.client.set_on_hand("MUG", 4, force=True)
     html = await shop.text(COUNT, if_none_match=version)
-    assert cells(html, "lines")[1][:4] == [await mug_with_time(), "5", "9", "Superseded"]
-    assert b"Count again" in (await shop.post(COUNT, code="MUG")).body
+    assert cells(html, "lines")[1][:4] == ["Blue mug MUG", "5", "9", "Superseded"]
+    assert b"is superseded" in (await shop.post(COUNT, code="MUG")).body
+    (shown,) = re.findall('name="difference" value="(.*?)"', html)
+    await shop.post(f"{COUNT}&sku=MUG", action="again", difference=shown)
     await shop.post(COUNT, code="MUG", total="2")
     await shop.post(COUNT, code="MUG")
-    assert cells(await shop.text(COUNT), "lines")[1][:4] == [await mug_with_time(), "4", "3", "−1"]
+    assert cells(await shop.text(COUNT), "lines")[1][:4] == ["Blue mug MUG", "4", "3", "−1"]
 
 
 @pytest.mark.slow

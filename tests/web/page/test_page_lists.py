@@ -382,13 +382,13 @@ async def counted(shop):
 @pytest.mark.slow
 async def test_scan_keeps_a_count_that_another_process_adds_meanwhile(shop, monkeypatch):
     await shop.client.open_count()
-    record = type(shop.client).record_count
+    execute = type(shop.client).execute
 
     async def after_another_scan(client, *args, **options):
-        await record(client, 1, {"MUG": 1}, add=True)
-        return await record(client, *args, **options)
+        await client.record_count(1, {"MUG": 1}, add=True)
+        return await execute(client, *args, **options)
 
-    monkeypatch.setattr(type(shop.client), "record_count", after_another_scan)
+    monkeypatch.setattr(type(shop.client), "execute", after_another_scan)
     await shop.post(COUNT, code="MUG")
     assert await counted(shop) == {"MUG": -3}
 

@@ -132,7 +132,7 @@ async def test_unknown_barcode_is_assigned_without_losing_lines(shop):
     assert (back.lines, back.fields["delivery_note"]) == ([("MUG", "3")], "DN-7")
     assert (await shop.client.get_item("MUG")).barcodes == ("OLD", "NEW")
     elsewhere = await shop.post("/ui/barcode?code=X&sku=MUG&back=//other.example/", action="unit")
-    assert elsewhere.headers["location"] == "/?code=X"
+    assert elsewhere.headers["location"] == "/"
 
 
 async def test_full_list_names_the_scans_that_it_leaves_out(shop, monkeypatch):

@@ -164,6 +164,15 @@ async def test_line_stays_uncertain_if_goods_moved_during_a_remaining_part(shop,
     assert "On shelves that were already counted" in await tab.open(REVIEW)
 
 
+async def test_part_that_is_too_costly_to_remove_points_to_count_again(shop, tabs, monkeypatch):
+    tab, _ = tabs
+    for total in 1, 2:
+        await send(tab, "scan", code="MUG", total=total)
+    monkeypatch.setattr("distinv.inventory.apply.execution.WEIGHT_FACTOR", 0)
+    assert "Press “Count again”" in await remove_part(tab, 0)
+    assert await counted(shop) == {"MUG": 3}
+
+
 async def test_total_that_release_2_0_has_sent_is_not_added_again(shop, tabs):
     tab, _ = tabs
     await shop.client.record_count(1, {"MUG": 4}, idempotency_key="page-1")

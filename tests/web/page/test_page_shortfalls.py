@@ -169,7 +169,7 @@ async def test_stocktake_expects_a_negative_quantity(page):
         assert f"MUG {HEADING} −5" in text
     assert '"main",-5,' in await page.open("/ui/download?table=stocktake&id=1&show=uncounted")
     counted = await page.post(COUNT, action="scan", code="MUG", total="3")
-    assert re.search(rf"{HEADING} [\d-]+ [\d:]+ −5 3 \+8", counted)
+    assert re.search(rf"{HEADING} −5 3 \+8", counted)
     assert "−5 2 +7" in await page.post(f"{COUNT}&sku=MUG", action="take-back", difference="8")
     assert "Booked: counted 2." in await page.post(COUNT, action="apply")
     assert await page.mugs() == 2
