@@ -3,7 +3,9 @@
 Released logs replay through these functions. To change a rule, give the old protocols a copy first.
 """
 
+from bisect import insort
 from collections.abc import Callable, Iterable, Iterator
+from operator import attrgetter
 
 from msgspec.structs import replace
 
@@ -60,7 +62,8 @@ def record_lines(
     counted: dict[str, int] = {}
     for line in operation.lines:  # The same SKU may be on two shelves.
         counted[line.sku] = counted.get(line.sku, 0) + line.quantity
-    old_lines = {line.sku: line for line in row.lines}
+    indexes = stocktake_rows.indexes_of(row, counted)
+    old_lines = {row.lines[index].sku: row.lines[index] for index in indexes}
     new_lines: dict[str, CountLineRow] = {}
     transaction.tables.preload(counted, row.location)
     for sku in reporting_work(sorted(counted)):
@@ -71,11 +74,16 @@ def record_lines(
             new_lines[sku] = date_sum(cell, summed, quantity) if date_sum else summed
         else:
             new_lines[sku] = new_line(cell, quantity)
-    lines = old_lines | new_lines
+    lines = list(row.lines)
+    for index in indexes:
+        lines[index] = new_lines[lines[index].sku]
+    for sku, new in new_lines.items():
+        if sku not in old_lines:
+            insort(lines, new, key=attrgetter("sku"))
     if len(lines) > transaction.limits.lines_per_command:
         raise OperationRejected(Reason.COUNT_FULL, transaction.limits.lines_per_command)
     transaction.weight += len(lines)
-    stocktake_rows.change(transaction, row, lines=tuple([lines[sku] for sku in sorted(lines)]))
+    stocktake_rows.change(transaction, row, lines=tuple(lines))
     stocktake_rows.record_changed_lines(
         transaction, operation.kind, operation.about, row, new_lines.values()
     )
