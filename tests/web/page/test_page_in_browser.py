@@ -137,20 +137,21 @@ def test_scans_are_counted_exactly_once_on_a_bad_network(shop, page):
     page.keyboard.type("20")
     page.keyboard.press("Tab")
     page.keyboard.type("4006381333931\n")
-    expect(page.locator("#last b")).to_have_text("20")
+    expect(page.locator("#last .large")).to_have_text("8 + 20 = 28")
     shop.client.put_item("21")
     page.get_by_role("button", name="One less").first.click()
-    expect(page.locator("#last b")).to_have_text("19")
+    expect(page.locator("#last .large")).to_have_text("8 + 19 = 27")
     page.get_by_label("Total (optional)").fill("21")
     page.keyboard.press("Tab")
     scan_with_tab_key(page, "4006381333931")
     page.get_by_role("button", name="Yes, the quantity is 21").click()
-    expect(page.locator("#last b")).to_have_text("21")
+    expect(page.locator("#last .large")).to_have_text("8 + 19 + 21 = 48")
     page.get_by_role("button", name="Review the differences").click()
-    expect(page.locator("#review")).to_contain_text("−29")
+    expect(page.locator("#review")).to_contain_text("−2")
+    page.get_by_label("No, these are different goods").check()
     page.get_by_role("button", name="Book the differences").click()
     expect(page.locator("#summary")).to_contain_text("Applied")
-    assert shop.client.available("4006381333931") == 21
+    assert shop.client.available("4006381333931") == 48
 
 
 def test_item_is_created_with_a_scanner_during_a_stocktake(shop, page):
@@ -167,8 +168,8 @@ def test_item_is_created_with_a_scanner_during_a_stocktake(shop, page):
     page.get_by_role("button", name="Save").click()
     page.get_by_role("button", name="One unit").click()
     page.wait_for_url("**/stocktake?*")
-    expect(page.locator("input:focus")).to_be_visible()
-    page.keyboard.press("Enter")
+    expect(page.locator("input:focus")).to_have_value("")
+    page.keyboard.type("5012345678900\n")
     expect(page.locator("#last")).to_contain_text("1 Vase")
     assert shop.client.get_item("VASE").barcodes == ("BOX-1", "BOX-2", "5012345678900")
 
