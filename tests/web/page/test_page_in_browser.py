@@ -64,6 +64,9 @@ def page(shop, browser):
         expect(page.locator("#articles")).to_contain_text("LONG")
         yield page
         assert problems == []
+    for count in list(shop.client.iter_counts()):
+        if count.state == "open":  # Its lines would block those of the next test's stocktake.
+            shop.client.discard_count(count)
 
 
 def test_page_stays_live_through_leader_and_quorum_loss(shop, page):
