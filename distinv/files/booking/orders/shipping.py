@@ -1,8 +1,8 @@
 """Decide for each sold line whether its goods still wait, or else in which span they have left.
 
-The date of an order is not its shipping time. Goods leave at their shipping date, or else between
-their last sighting and now. Only in a file without any sign of shipping, such as a till's, do the
-rows keep their own times.
+The date of an order is not its shipping time, unless the option `times` chooses it. Goods leave at
+their shipping date, or else between their last sighting and now. Only in a file without any sign of
+shipping, such as a till's, do the rows keep their own times.
 """
 
 from collections.abc import Iterator, Sequence
@@ -277,8 +277,11 @@ class Shipping:
         start_us = seen_us or (ordered or spans.undated).start_us
         span = Span(start_us, spans.open_end_us, name)
         row = self._within(row, span)
-        if reserved is None and ordered and spans.now_us - start_us > USUAL_WAIT_US:
-            # Any time in the span gives the same stock, but reports need old orders on their days.
+        is_old = reserved is None and spans.now_us - start_us > USUAL_WAIT_US
+        reading = self._table.dates.reading
+        is_dated_by_order = reading is not None and reading.is_chosen and stated == ordered
+        if ordered and (is_old or is_dated_by_order):
+            # Any time in the span gives the same stock, but reports need these on their own days.
             row = replace(row, about=replace(row.about, occurred=spans.narrowed(span).start_us))
         return row
 
