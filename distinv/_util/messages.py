@@ -51,6 +51,13 @@ FINISH_ADVICE = Message("call `resolve(error.idempotency_key)` to finish it and 
 """The same for an order that spans several partitions."""
 FOR_EXCEL = Message("for_excel=True")
 """An option of an export, which the command line and HTTP spell in their own ways."""
+USE_ORDER_DATES = Message('times={{"Created at": "use"}}')
+"""The same for an option of an import."""
+REBOOKED_ROW = Message(
+    "An answer has moved these imported goods before a count, so a correction would make the stock "
+    'wrong. Use `undo_import`, or the reason "returned" if the goods really went back.'
+)
+"""The refusal of a `reverse`, which each interface words with its own way to undo an import."""
 STOCK_ELSEWHERE = Message("Other locations have stock.")
 """The summary of the sentence that a server can add to a shortage."""
 

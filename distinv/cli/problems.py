@@ -4,6 +4,7 @@ from typing import Any
 
 from distinv._util.messages import (
     FINISH_ADVICE,
+    REBOOKED_ROW,
     RESOLVE_ADVICE,
     default_text,
     respelled,
@@ -111,6 +112,7 @@ def _own_templates() -> dict[str, str]:
         # `main` adds how to repeat the command.
         default_text(OutcomeUnknown): "The command may have been applied.",
         RESOLVE_ADVICE.template: "",
+        **respelled([REBOOKED_ROW.template], {"`undo_import`": "`distinv import --undo`"}),
         FINISH_ADVICE.template: "repeating the command finishes it",
         default_text(UnknownItem): (
             "The item does not exist. Create it with `distinv items put` first."

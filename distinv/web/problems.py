@@ -1,6 +1,8 @@
 """Problem responses (RFC 9457) for invalid requests and for inventory errors."""
 
-from collections.abc import Mapping
+import json
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from copy import copy
 from typing import Any, Literal, TypeAlias
 from urllib.parse import quote
@@ -16,7 +18,15 @@ from distinv._util.messages import (
     text_of,
     translate,
 )
-from distinv.errors import DistinvError, OutcomeUnknown, StaleVersion, UnknownItem, UnknownLocation
+from distinv.errors import (
+    AnswerNeeded,
+    DistinvError,
+    OutcomeUnknown,
+    StaleVersion,
+    UnknownItem,
+    UnknownLocation,
+)
+from distinv.files import questions
 from distinv.http_errors import RETRY_AFTER_S, make_problem, problem_of
 from distinv.inventory.protocol.rejections import Reason
 
@@ -91,6 +101,16 @@ class RequestError(Exception):
 
 def busy(detail: str) -> RequestError:
     return RequestError(503, "busy", detail, {"Retry-After": str(RETRY_AFTER_S)})
+
+
+@contextmanager
+def answers_as_json() -> Iterator[None]:
+    """Spell the answers to a command's questions as fields of its body."""
+    try:
+        yield
+    except AnswerNeeded as error:
+        asked = [questions.respelled(question, json.dumps) for question in error.questions]
+        raise questions.asking(*asked) from None
 
 
 def error_response(rejection: RequestError) -> JSONResponse:

@@ -1,6 +1,6 @@
 """The `Call` that every command builder returns, and the options that all commands accept."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from datetime import datetime, timedelta
 from typing import Any, Literal, TypedDict
 from uuid import UUID
@@ -34,7 +34,8 @@ class CommandOptions(TypedDict, total=False):
     state.
 
     A call can take longer than its `timeout` in two cases. A failed order across partitions needs
-    time to clean up, and a query for the details of a result or an error has a timeout of its own.
+    time to clean up, and each request that checks a count or a reversal, or reads the details of a
+    result or an error, has that timeout again.
 
     Attributes:
         reason: Short reason for the change, such as "sold", "returned" or "damaged". At most 64
@@ -74,6 +75,8 @@ class Call[T_co]:
     read: Callable[[Accepted, str | None], T_co]
     receipt_skus: tuple[tuple[int, str], ...] = ()
     """The index of each operation that reverses a receipt, and a SKU that finds its partition."""
+    moved: Mapping[str, str] | None = None
+    """The answers about imported goods that a count may include. They are not sent."""
 
     def encode(self) -> bytes:
         """Encode the command.
@@ -114,6 +117,15 @@ def call_of[T](
         key = checked_key(key)
     commands.check_operation(operation)
     return Call((operation,), key, read)
+
+
+def with_answers[T](call: Call[T], moved: Mapping[str, str] | None) -> Call[T]:
+    """Return a count's call with its argument `moved`. Raises InvalidRequest."""
+    if moved is None:
+        return call
+    if not isinstance(moved, Mapping) or not all(type(side) is str for side in moved.values()):
+        raise InvalidRequest(f"moved must be a mapping of strings, not {moved!r:.60}.")
+    return evolve(call, moved=moved)
 
 
 def checked_key(given: str | UUID) -> str:

@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from typing import Literal, Unpack
 
 from distinv.api.arguments import exact_int, flag, id_of, metadata_of, names_of, rows_of, text
-from distinv.api.builders.base import Call, CommandOptions, call_of
+from distinv.api.builders.base import Call, CommandOptions, call_of, with_answers
 from distinv.api.values import last_count, last_count_lines, receipt_of
 from distinv.errors import InvalidRequest
 from distinv.inventory.protocol import commands
@@ -121,6 +121,7 @@ def apply_count(
     on_shortage: Literal["reject", "release_held"] = "reject",
     if_version: int | None = None,
     sides: Mapping[str, Literal["counted", "uncounted"]] | None = None,
+    moved: Mapping[str, str] | None = None,
     **options: Unpack[CommandOptions],
 ) -> Call[Receipt]:
     """Finish a stocktake, and correct the stock by the differences that it found.
@@ -140,6 +141,7 @@ def apply_count(
             parts. "counted" means on shelves that had already been counted, so the sum lacks the
             movement. "uncounted" means on shelves that were counted afterwards, so the sum includes
             it. If both happened, record a new total instead.
+        moved: Answers to the questions of `AnswerNeeded`, from their `options`.
         **options: See `CommandOptions`.
 
     Returns:
@@ -147,6 +149,7 @@ def apply_count(
 
     Raises:
         InvalidRequest: `occurred_at` is given. Pass the time of a count to `record_count`.
+        AnswerNeeded: Imported goods may have moved before or after the count.
         InsufficientStock: Too few units would remain for the held reservations, and `on_shortage`
             is "reject". Or more units of a SKU have left since the count than were counted.
         CountBelowCommitted: Too few units would remain for the committed reservations.
@@ -174,7 +177,7 @@ def apply_count(
     elif version is not None:
         operation = commands.ApplyCountIfUnchanged(number, release_held, version, about)
     check_count_times([operation])
-    return call_of(operation, options, receipt_of)
+    return with_answers(call_of(operation, options, receipt_of), moved)
 
 
 def _skus_by_side(sides: object) -> tuple[tuple[str, ...], tuple[str, ...]]:

@@ -6,7 +6,7 @@ import argparse
 import sys
 from typing import TYPE_CHECKING
 
-from distinv._util.messages import FOR_EXCEL, translate
+from distinv._util.messages import FOR_EXCEL, USE_ORDER_DATES, translate
 from distinv._util.paths import expand_home
 from distinv.cli.connection import with_client
 from distinv.cli.files.file_options import separator_of
@@ -114,5 +114,8 @@ async def _export_file(client: InventoryClient, options: argparse.Namespace) -> 
             dated_by=options.dated_by,
             separator=separator_of(options),
         )
-    own_terms = {FOR_EXCEL.template: "--for excel"}
+    own_terms = {
+        FOR_EXCEL.template: "--for excel",
+        USE_ORDER_DATES.template: "--when 'Created at=use'",
+    }
     return evolve(report, warnings=tuple(translate(text, own_terms) for text in report.warnings))

@@ -6,7 +6,7 @@ import argparse
 from typing import TYPE_CHECKING
 
 from distinv._util.paths import expand_home
-from distinv.cli.files.commands import run_import
+from distinv.cli.files.commands import report_questions, run_import
 from distinv.cli.files.file_options import add_reading
 from distinv.cli.inventory.common import (
     add_command,
@@ -21,7 +21,7 @@ from distinv.cli.inventory.tables import LEVEL_COLUMNS, show, show_receipt
 from distinv.cli.options import Commands, add_client, count, whole
 from distinv.cli.output import show_lines
 from distinv.cli.times import exact_time, opening_time
-from distinv.errors import InsufficientStock
+from distinv.errors import AnswerNeeded, InsufficientStock
 
 if TYPE_CHECKING:
     from distinv.model import Count
@@ -139,6 +139,14 @@ def add_to(commands: Commands) -> None:
         help="for an uncertain line, whether the goods moved on shelves that were already "
         "'counted' or still 'uncounted'; repeat it for each such line (default: refuse them)",
     )
+    applied.add_argument(
+        "--moved",
+        metavar="NAME=SIDE",
+        type=_name_and_side,
+        action="append",
+        help="say whether the count includes imported goods, as a question shows it (can be "
+        "repeated)",
+    )
     add_metadata(applied)
     discarded = add_command(
         steps, "discard", sends("discard_count"), "close a stocktake without changing the stock"
@@ -156,6 +164,13 @@ def _sku_and_side(text: str) -> tuple[str, str]:
     if not sku:
         raise argparse.ArgumentTypeError(f"expected SKU=counted or SKU=uncounted, not {text!r}")
     return sku, side
+
+
+def _name_and_side(text: str) -> tuple[str, str]:
+    name, _, side = text.rpartition("=")
+    if not name:
+        raise argparse.ArgumentTypeError(f"expected NAME=SIDE, not {text!r}")
+    return name, side
 
 
 def _show_opened(options: argparse.Namespace, opened: Count) -> int:
@@ -188,8 +203,11 @@ def _import(options: argparse.Namespace) -> int:
 def _apply(options: argparse.Namespace) -> int:
     on_shortage = "release_held" if options.release_held else "reject"
     sides = dict(options.sides or ())
+    moved = dict(options.moved or ())
     try:
-        receipt = call(options, "apply_count", sides=sides, on_shortage=on_shortage)
+        receipt = call(options, "apply_count", sides=sides, moved=moved, on_shortage=on_shortage)
+    except AnswerNeeded as error:
+        return report_questions(options, error)
     except InsufficientStock as rejection:
         if rejection.reason != "count_outdated":
             rejection.add_note(

@@ -34,7 +34,7 @@ class TimeChecks:
         self._job = job
         self._booking = booking
         self._lists = EarlierLists(backend, table)
-        self._booked = BookedSpans(backend, table)
+        self._booked = BookedSpans(backend, table.dates.spans)
         self._movements: MovementCheck | None = None
         self._may_book = not job.is_stopped
         """If invalid lines stop the import, their errors come before any question."""

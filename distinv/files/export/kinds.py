@@ -5,7 +5,7 @@ from contextlib import closing
 from datetime import datetime
 from typing import Any, Literal
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from distinv._util.messages import Message
 from distinv.api.backend import Backend
@@ -100,7 +100,8 @@ class _ReportExport:
         """A report holds nothing but memory."""
 
     def write(self, seq: int) -> ExportReport:
-        return self._file.write("report", self._rows(), seq)
+        written = self._file.write("report", self._rows(), seq)
+        return evolve(written, warnings=written.warnings + self._report.warnings())
 
     def _rows(self) -> Iterator[Sequence[Any]]:
         yield self._report.headings()

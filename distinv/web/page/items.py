@@ -7,10 +7,10 @@ from typing import NamedTuple
 
 from starlette.responses import Response
 
-from distinv.errors import DistinvError, Unavailable
+from distinv.errors import AnswerNeeded, DistinvError, Unavailable
 from distinv.files.booking.documents.records import outstanding_of
 from distinv.model import TRANSIT, Incoming, Item, LedgerEntry
-from distinv.web.page import header
+from distinv.web.page import header, late_counts
 from distinv.web.page.chart import curve_of
 from distinv.web.page.deliveries import Delivery
 from distinv.web.page.kits import in_parts, kits_with
@@ -100,6 +100,8 @@ async def _book(visit: Visit) -> Response:
     try:
         quantity = visit.quantity(visit.form.get("quantity", ""), item)
         return await book(visit, item.sku, quantity, header.location(visit))
+    except AnswerNeeded as error:
+        return late_counts.ask(visit, error, lambda sku: visit.url("/ui/article", sku=sku))
     except (DistinvError, FormError) as error:
         visit.fail(error)
         return await _show(visit)
@@ -112,6 +114,7 @@ async def _count(visit: Visit, sku: str, quantity: int, location: str) -> Respon
             quantity,
             location=location,
             force=True,
+            moved=late_counts.answers(visit),
             reason="count",
             reference=header.reference(visit),
             occurred_at=header.time(visit),

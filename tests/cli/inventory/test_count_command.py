@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import shlex
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
@@ -138,3 +141,20 @@ def test_count_lists_its_subcommands_for_an_unknown_one(shop: CommandLine) -> No
     assert ran.status == 2
     message = ran.err.splitlines()[-1]
     assert "invalid choice: 'close' (choose from 'open', 'record'" in message
+
+
+@pytest.mark.slow
+def test_count_apply_takes_the_answer_that_it_prints(shop: CommandLine, tmp_path: Path) -> None:
+    shop("items", "put", "paper-1")
+    note = tmp_path / "note.csv"
+    note.write_text("sku,quantity\npaper-1,5\n")
+    assert shop("import", str(note), "--kind", "receive").status == 0
+    number = opened(shop)
+    counted_at = datetime.now(UTC) - timedelta(hours=3)
+    shop("count", "record", number, "paper-1=5", "--occurred-at", counted_at.isoformat())
+    asked = shop("count", "apply", number, "--json")
+    assert asked.status == 2
+    usage = asked.json["error"]["questions"][0]["answers"][0]["usage"]
+    assert usage in asked.err
+    applied = shop("count", "apply", number, *shlex.split(usage), "--json")
+    assert applied.json["levels"][0]["on_hand"] == 5

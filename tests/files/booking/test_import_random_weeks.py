@@ -160,10 +160,8 @@ class Shop:
     # --- counts ---------------------------------------------------------------------------------
 
     def _recount(self, skus: list[str]) -> None:
-        stocktake = self.store.open_count()
-        figures = {sku: self.story.on_shelf(sku, self.now) for sku in skus}
-        self.store.record_count(stocktake, figures)
-        self.store.apply_count(stocktake)
+        for sku in skus:  # This supersedes the item's line in an open stocktake.
+            self.store.set_on_hand(sku, self.story.on_shelf(sku, self.now), force=True)
         self.now += MINUTE / 60
 
     def _export(self, count: StockCount) -> None:
@@ -175,6 +173,11 @@ class Shop:
     def _enter_count(self, count: StockCount) -> None:
         figures = {sku: self.story.on_shelf(sku, count.counted) for sku in count.skus}
         facts = Facts(source="staff", counted_at=count.counted)
+        if count.form == "typed":
+            stocktake = self.store.open_count()
+            self.store.record_count(stocktake, figures, occurred_at=count.counted)
+            self.owner.book_count(partial(self.store.apply_count, stocktake), facts)
+            return
         text = self._text_of(count, figures)
         if count.form == "stocktake":
             stocktake = self.store.open_count()

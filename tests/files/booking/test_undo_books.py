@@ -279,5 +279,8 @@ def test_undo_import_names_opposite_rows_that_stay_in_reports(shop, cells, is_no
 @pytest.mark.slow
 def test_undo_import_reports_opposite_rows_that_a_later_count_separates(shop):
     imported = shop.load("adjust", f"{PLAIN},occurred_at", f"X,A,3,{at(9).isoformat()}", "Y,A,-3,")
-    shop.count(30, occurred_at=at(10))
+    with pytest.raises(AnswerNeeded) as asked:
+        shop.count(30, occurred_at=at(10))
+    after_count = asked.value.questions[0].answers[1]
+    shop.count(30, occurred_at=at(10), **after_count.options)
     assert [remainder.quantity for remainder in undo(shop, imported).remaining] == [3]

@@ -143,6 +143,19 @@ class Owner:
                 options = self._answer(Case(question, facts, path, options)).added_to(options)
         raise AssertionError(f"the questions do not end: {questions}")
 
+    def book_count(self, send: Callable[..., object], facts: Facts) -> None:
+        """Call a method that books a count, and answer until it does."""
+        options: dict[str, Any] = {}
+        for _ in range(QUESTIONS_PER_FILE_MAX):
+            try:
+                send(**options)
+            except AnswerNeeded as error:
+                case = Case(error.questions[0], facts, Path(), options)
+                options = self._answer(case).added_to(options)
+            else:
+                return
+        raise AssertionError(f"the questions do not end: {case.question}")
+
     def _answer(self, case: Case) -> Answer:
         question = case.question
         self.asked.append(question)

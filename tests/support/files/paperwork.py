@@ -127,7 +127,7 @@ class Story:
                 self.moves.append(Move(counted - MINUTE / 4, sku, -random.randint(1, 3)))
         late = random.choice([0 * HOUR, 0 * HOUR, 3 * HOUR, 20 * HOUR, 2 * DAY])
         entered = counted + late + 6 * MINUTE
-        forms = ["stocktake", "stocktake", "list", "list", "titled", "edited", "export"]
+        forms = ["stocktake", "typed", "list", "list", "titled", "edited", "export"]
         count = StockCount(
             form=random.choice(forms),
             counted=counted,

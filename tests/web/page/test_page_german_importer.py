@@ -11,7 +11,7 @@ import pytest
 
 import distinv
 from distinv import AnswerNeeded, InvalidRequest, InventoryStore, SkipRule
-from distinv._util.messages import STOCK_ELSEWHERE, Message, text_of
+from distinv._util.messages import REBOOKED_ROW, STOCK_ELSEWHERE, Message, text_of
 from distinv.files.plain_texts import keeping_messages
 from distinv.files.reading.rows.import_rows import FILE_KINDS
 from distinv.inventory.protocol.rejections import Reason
@@ -74,7 +74,7 @@ def has_words(template):
 @cache
 def used_templates():
     """Return the templates in the source, and the vocabulary that it passes to `term`."""
-    templates = {STOCK_ELSEWHERE.template}
+    templates = {STOCK_ELSEWHERE.template, REBOOKED_ROW.template}
     utilities = PACKAGE / "_util/times.py", PACKAGE / "_util/layout_limits.py"
     protocol = PACKAGE / "inventory/protocol"
     checks = protocol / "rules.py", protocol / "operations/catalog.py"

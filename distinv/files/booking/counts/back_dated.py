@@ -6,31 +6,47 @@ cancel them; see `history.rebookings`.
 """
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable, Mapping
 from functools import partial
 from hashlib import sha256
 from typing import NamedTuple
 
-from distinv._util.messages import Message
+from attrs import frozen
+
+from distinv._util.messages import REBOOKED_ROW, Message
 from distinv.api import calls
 from distinv.api.arguments import all_happened
 from distinv.api.backend import Backend
+from distinv.api.history.commands import PastCommand
 from distinv.api.history.counts import latest_counts
 from distinv.api.history.latest import entries_at, latest_entries
+from distinv.errors import InvalidRequest
 from distinv.files.booking.counts.moved import RECOUNTED_SKUS_SHOWN, listed
-from distinv.files.booking.history.booked_rows import BookedRow, rows_in
+from distinv.files.booking.history.booked_rows import BookedRow, entries_of, rows_in
+from distinv.files.booking.history.marks import read_mark
 from distinv.files.booking.history.rebookings import Rebooking, reference_of, span_name
 from distinv.files.booking.report.reporting import can_report
 from distinv.files.questions import answer, asking
 from distinv.files.reading.rows.import_rows import ImportRow, key_of
-from distinv.files.reading.rows.spans import BELIEVED_US, PARTLY, answered_span, written_answer
-from distinv.files.reading.rows.table import Table
+from distinv.files.reading.rows.spans import (
+    BELIEVED_US,
+    PARTLY,
+    Spans,
+    answered_span,
+    written_answer,
+)
 from distinv.inventory.protocol.level_key import LevelKey
 from distinv.model import LedgerEntry, Question
 
 COUNT_INCLUDED = "count_included"
 """The kind of the question."""
 _FEW_LEVELS = 20
+
+
+@frozen
+class CountQuestion(Question):
+    skus: tuple[str, ...] = ()
+    """The items to count again if neither answer is true."""
 
 
 class _Part(NamedTuple):
@@ -44,9 +60,9 @@ class _Part(NamedTuple):
 class BookedSpans:
     """Call `ask` before the preview, and `rebook` before the first command."""
 
-    def __init__(self, backend: Backend, table: Table) -> None:
+    def __init__(self, backend: Backend, spans: Spans) -> None:
         self._backend = backend
-        self._table = table
+        self._spans = spans
         self._counted_us: dict[LevelKey, int] = {}
         self._included: Counter[_Part] = Counter()
 
@@ -59,11 +75,15 @@ class BookedSpans:
         return units
 
     async def ask(self, rows: Iterable[ImportRow]) -> None:
+        """Like `ask_about`, for the rows of a file."""
+        await self.ask_about(await self._backend.run_blocking(partial(_count_times, rows)))
+
+    async def ask_about(self, times_us: Mapping[LevelKey, int]) -> None:
         """Raise AnswerNeeded for each booked span that contains a count, and has no answer."""
         backend = self._backend
-        counted_us = await backend.run_blocking(partial(_count_times, rows))
+        counted_us = dict(times_us)
         for level, count in (await latest_counts(backend, sorted(counted_us))).items():
-            if count.time_us >= counted_us[level]:
+            if count.applied_seq and count.time_us >= counted_us[level]:
                 del counted_us[level]  # This figure changes nothing.
         self._counted_us = counted_us
         if not counted_us:
@@ -80,7 +100,7 @@ class BookedSpans:
             is_rebooked = (reference_of(name), *row.level) in rebooked
             if is_rebooked or not since_us < time_us < row.moved_us:
                 continue
-            answered = answered_span(self._table.dates.spans.answers.get(name, PARTLY))
+            answered = answered_span(self._spans.answers.get(name, PARTLY))
             if answered.end_us < time_us:
                 self._included[_Part(name, row.level, row.moved_us)] += row.units
             elif answered.start_us < time_us:
@@ -98,15 +118,16 @@ class BookedSpans:
         return await entries_at(self._backend, counted_us)
 
     def _question(self, name: str, rows: list[BookedRow]) -> Question:
-        shown = self._table.dates.spans.shown
+        shown = self._spans.shown
         times_us = [self._counted_us[row.level] for row in rows]
+        skus = sorted({row.entry.sku for row in rows})
         text = Message(
             "the goods that were imported at {booked} ({skus}) are booked as of {moved}, but may "
             "have moved before this count of {time}. If they moved partly before it, count these "
             "items again",
             moved=shown(rows[0].moved_us),
             booked=shown(rows[0].booked_us),
-            skus=listed(sorted({row.entry.sku for row in rows}), RECOUNTED_SKUS_SHOWN),
+            skus=listed(skus, RECOUNTED_SKUS_SHOWN),
             time=shown(min(times_us)),
         )
         before = written_answer(before_us=min(times_us))
@@ -117,7 +138,7 @@ class BookedSpans:
             ),
             answer(Message("leave them after the count"), moved={name: after}),
         )
-        return Question(COUNT_INCLUDED, name, text, answers)
+        return CountQuestion(COUNT_INCLUDED, name, text, answers, tuple(skus))
 
     async def rebook(self) -> None:
         """Move the included units before their counts. This leaves the present stock as it is."""
@@ -131,6 +152,21 @@ class BookedSpans:
             key = "rebook/" + sha256(repr((name, level)).encode()).hexdigest()[:32]
             call = calls.together(all_happened(operations, can_report(backend)), key)
             await backend.send(call, None)
+
+
+async def check_not_rebooked(backend: Backend, command: PastCommand, skus: Collection[str]) -> None:
+    """Raise InvalidRequest if a command's rows of these SKUs, or else of any, are rebooked."""
+    rows = {
+        (reference_of(span_name(read_mark(effect.about.note))), line.sku, line.location)
+        for effect in command.operations
+        for line in effect.lines
+        if not skus or line.sku in skus
+    }
+    references = sorted({reference for reference, _, _ in rows})
+    filters = [{"reference": reference, "since": command.seq} for reference in references]
+    for entry in await entries_of(backend, filters):
+        if (entry.reference, entry.sku, entry.location) in rows:
+            raise InvalidRequest(REBOOKED_ROW)
 
 
 def _count_times(rows: Iterable[ImportRow]) -> dict[LevelKey, int]:

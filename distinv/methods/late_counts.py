@@ -1,0 +1,112 @@
+"""Send the commands whose result depends on which side of a count imported goods have moved.
+
+The importer books a row at the end of its span; see `files.booking.counts.back_dated`. This module
+loads the importer only once the ledger shows a row with a span.
+"""
+
+from distinv.api import query_builders
+from distinv.api.arguments import Timeout, time_us_of
+from distinv.api.backend import Backend
+from distinv.api.builders.base import Call
+from distinv.api.history.latest import brief_entries_since
+from distinv.api.history.names import RETURNED
+from distinv.api.history.reading import read_command
+from distinv.api.sending import send
+from distinv.api.timed_backend import TimedBackend
+from distinv.errors import DistinvError, OutcomeUnknown, Unavailable, UnknownCount
+from distinv.inventory.protocol.commands import Reverse, ReverseLines, SetOnHand
+from distinv.inventory.protocol.level_key import LevelKey
+from distinv.inventory.protocol.operations.stocktakes import AnyApplyCount
+from distinv.inventory.protocol.reasons import meaning_of
+from distinv.model import Receipt
+
+_SPAN_FACT = " since_us="
+"""Part of the note of each imported row that has a span; see `files.booking.history.marks`."""
+
+
+async def send_checked(backend: Backend, call: Call[Receipt], timeout: Timeout) -> Receipt:
+    """Like `send`, for a count or a reversal. A credential without `read` skips the checks."""
+    if call.moved or backend.claims is None or backend.claims.may("read"):
+        (operation,) = call.operations
+        timed = TimedBackend(backend, timeout)
+        try:
+            if isinstance(operation, Reverse | ReverseLines):
+                await _check_reversal(timed, call, operation)
+            else:
+                await _settle_spans(timed, call)
+        except DistinvError as error:
+            raise backend.error_before_sending(call.idempotency_key, error) from None
+    return await send(backend, call, timeout)
+
+
+async def _is_retry(backend: Backend, call: Call[Receipt]) -> bool:
+    key = call.idempotency_key
+    return key is not None and await backend.resolve(key, None) is not None
+
+
+async def _settle_spans(backend: Backend, call: Call[Receipt]) -> None:
+    """Move the imported goods that a count includes before it. Raises AnswerNeeded."""
+    counted_us = await _count_times(backend, call)
+    if not await _has_spans(backend, counted_us) or await _is_retry(backend, call):
+        return
+    from distinv.files.booking.counts.back_dated import BookedSpans
+    from distinv.files.reading.rows.spans import Spans
+
+    booked = BookedSpans(backend, Spans(moved=call.moved))
+    await booked.ask_about(counted_us)
+    try:
+        await booked.rebook()
+    except OutcomeUnknown:  # Its key would resolve to the adjustments, and not to the count.
+        raise Unavailable("The servers did not respond. Send the count again.") from None
+
+
+async def _count_times(backend: Backend, call: Call[Receipt]) -> dict[LevelKey, int]:
+    (operation,) = call.operations
+    if isinstance(operation, SetOnHand):
+        time_us = operation.about.occurred_at_us
+        return {(operation.sku, operation.location): time_us} if time_us else {}
+    assert isinstance(operation, AnyApplyCount)
+    try:
+        count = await backend.query(query_builders.get_count(operation.count))
+    except UnknownCount:  # The command will be rejected or replayed.
+        return {}
+    return {
+        (line.sku, count.location): time_us_of(line.counted_at)
+        for line in count.lines
+        if count.state == "open" and line.counted_at and not line.superseded
+    }
+
+
+async def _has_spans(backend: Backend, counted_us: dict[LevelKey, int]) -> bool:
+    """Return whether a row with a span has been booked for a counted item since the first count."""
+    skus = {sku for sku, _ in counted_us}
+    filters = {"sku": min(skus)} if len(skus) == 1 else {}
+    for cluster in {backend.cluster_of(sku) for sku in skus}:
+        entries = await brief_entries_since(cluster, min(counted_us.values()), **filters)
+        if any(entry.sku in skus and _SPAN_FACT in (entry.note or "") for entry in entries):
+            return True
+    return False
+
+
+async def _check_reversal(
+    backend: Backend, call: Call[Receipt], reversal: Reverse | ReverseLines
+) -> None:
+    """Raise InvalidRequest for the correction of a row that has been moved before a count."""
+    is_elsewhere = isinstance(reversal, ReverseLines) and reversal.is_elsewhere
+    if is_elsewhere or meaning_of(reversal.about.reason) == RETURNED:
+        return  # The goods move now, whenever the row's goods have moved.
+    for _, sku in call.receipt_skus:
+        backend = backend.cluster_of(sku)
+    if backend.is_partitioned:
+        return  # The command will be rejected, because each partition has its own seqs.
+    command = await read_command(backend, reversal.seq)
+    if command is None or not any(_SPAN_FACT in effect.about.note for effect in command.operations):
+        return
+    lines = reversal.lines if isinstance(reversal, ReverseLines) else ()
+    is_sale = all(effect.is_sale for effect in command.operations)
+    if is_sale and lines and not reversal.about.reason:
+        return  # This is a return by default.
+    from distinv.files.booking.counts.back_dated import check_not_rebooked
+
+    if not await _is_retry(backend, call):
+        await check_not_rebooked(backend, command, {line.sku for line in lines})
