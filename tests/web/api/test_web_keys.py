@@ -10,6 +10,7 @@ import pytest
 from support.web.asgi_caller import Caller
 
 from distinv import LiveStock, new_key
+from distinv.api.sending import send
 from distinv.credentials import make_claims, write_credential
 from distinv.testing import MemoryCluster, jumping_clock
 from distinv.web import access, guards, make_app
@@ -164,7 +165,6 @@ async def test_retry_returns_504_while_the_first_request_is_being_read(shop, key
     [
         (MUG, {"action": "receive", "quantity": "1"}),
         ("/ui/stocktakes", {"action": "begin"}),
-        ("/ui/stocktake?id=1", {"action": "apply"}),
     ],
 )
 async def test_form_with_an_unknown_outcome_keeps_its_key(shop, key, path, fields, signed_in):
@@ -183,8 +183,26 @@ async def test_form_with_an_unknown_outcome_keeps_its_key(shop, key, path, field
 async def test_reviewed_stocktake_keeps_its_key_without_a_quorum(shop, key):
     await lose_quorum(shop)
     page = await post(shop, "/ui/stocktake?id=1&version=1", {"action": "apply", "key": key})
-    assert page.status == 504
+    assert page.status == 503  # The check for imported goods has failed, so nothing was sent.
     assert page.body.count(f'name="key" value="{key}"'.encode()) == 1
+
+
+@pytest.mark.parametrize("signed_in", [False, True])
+async def test_stocktake_with_an_unknown_outcome_keeps_its_key(shop, key, signed_in, monkeypatch):
+    async def send_in_outage(*arguments):
+        await lose_quorum(shop)
+        return await send(*arguments)
+
+    name = credential_cookie(shop.client, {})
+    headers = {"cookie": f"{name}={token('ann')}"} if signed_in else {}
+    await post(shop, MUG, {"quantity": 1}, **headers)  # Open a session.
+    monkeypatch.setattr("distinv.methods.late_counts.send", send_in_outage)
+    for _ in range(2):
+        page = await post(shop, "/ui/stocktake?id=1", {"action": "apply", "key": key}, **headers)
+        assert page.status == 504
+        assert b"booked only once" in page.body
+        assert page.body.count(f'name="key" value="{key}"'.encode()) == 1
+        await anyio.sleep(3)
 
 
 async def test_scan_outcome_is_still_unknown_after_a_failed_retry(shop, key, monkeypatch):
