@@ -101,7 +101,7 @@ async def _book(visit: Visit) -> Response:
         quantity = visit.quantity(visit.form.get("quantity", ""), item)
         return await book(visit, item.sku, quantity, header.location(visit))
     except AnswerNeeded as error:
-        return late_counts.ask(visit, error, lambda sku: visit.url("/ui/article", sku=sku))
+        return late_counts.ask(visit, error, lines={})
     except (DistinvError, FormError) as error:
         visit.fail(error)
         return await _show(visit)

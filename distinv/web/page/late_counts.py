@@ -1,10 +1,11 @@
 """The question "Did the count include these goods?", which repeats a count's form."""
 
-from collections.abc import Callable
+from collections.abc import Mapping
 
 from starlette.responses import Response
 
 from distinv.errors import AnswerNeeded
+from distinv.model import CountLine
 from distinv.web.page.visit import Visit
 
 _FIELD = "moved-"
@@ -20,7 +21,7 @@ def answers(visit: Visit) -> dict[str, str]:
     }
 
 
-def ask(visit: Visit, error: AnswerNeeded, recount_url: Callable[[str], str]) -> Response:
-    """Show the questions. `recount_url` returns the address at which to count a SKU again."""
+def ask(visit: Visit, error: AnswerNeeded, lines: Mapping[str, CountLine]) -> Response:
+    """Show the questions. `lines` has a stocktake's lines by SKU, and none for a single count."""
     questions = {_FIELD + question.subject: question for question in error.questions}
-    return visit.render("late_count", 409, questions=questions, recount_url=recount_url)
+    return visit.render("late_count", 409, questions=questions, lines=lines)

@@ -54,12 +54,21 @@ async def test_review_asks_and_shows_the_new_differences(client, tab, counted_at
     await client.record_count(count, {"MUG": 5}, occurred_at=counted_at)
     await tab.open(f"/ui/stocktake?id={count.id}&show=review")
     await tab.press("Book the differences")
-    (recount,) = tab.links("Count MUG again")
-    assert "again=MUG" in recount
     assert "differences have changed" in await answer_included(tab)
     await tab.press("Book the differences")
     assert (await client.get_count(count)).state == "applied"
     assert await client.available("MUG") == 5
+
+
+async def test_count_again_removes_the_line_in_question(client, tab, counted_at):
+    count = await client.open_count()
+    await client.record_count(count, {"MUG": 5}, occurred_at=counted_at)
+    await tab.open(f"/ui/stocktake?id={count.id}&show=review")
+    await tab.press("Book the differences")
+    button = r'formaction="([^"]+)" name="difference" value="(\d+)">Count MUG again'
+    address, difference = re.search(button, tab.html).groups()
+    await tab.post(html.unescape(address), action="again", difference=difference, key="again")
+    assert (await client.get_count(count)).lines == ()
 
 
 async def test_single_count_asks_and_undo_then_points_to_the_import(client, tab, counted_at):
