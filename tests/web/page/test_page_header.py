@@ -22,7 +22,8 @@ ITEM = "/ui/article?sku=MUG"
 WITHOUT_GOODS = {
     *("/ui/new-item", "/ui/edit-item", "/ui/locations", "/ui/stocktakes"),
     *("/ui/order commit", "/ui/order cancel", "/ui/stocktake discard", "/ui/files items"),
-    *("/ui/backup", "/ui/web-shop", "/ui/incoming/draft", "/ui/files expect"),
+    *("/ui/backup", "/ui/web-shop"),
+    *("/ui/incoming/draft", "/ui/incoming/order", "/ui/reorder-rules", "/ui/files expect"),
     "/ui/undo",  # A correction has the place and time of the mistake.
     "/ui/stocktake apply",  # Its lines have their own times.
 }
