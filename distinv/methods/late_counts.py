@@ -47,13 +47,19 @@ async def _is_retry(backend: Backend, call: Call[Receipt]) -> bool:
 async def _settle_spans(backend: Backend, call: Call[Receipt]) -> None:
     """Move the imported goods that a count includes before it. Raises AnswerNeeded."""
     counted_us = await _count_times(backend, call)
-    if not await _has_spans(backend, counted_us) or await _is_retry(backend, call):
+    skus = await _skus_with_spans(backend, counted_us)
+    if not skus or await _is_retry(backend, call):
         return
-    from distinv.files.booking.counts.back_dated import BookedSpans
+    from distinv.files.booking.counts.back_dated import BookedSpans, imported_lines
     from distinv.files.reading.rows.spans import Spans
 
+    (operation,) = call.operations
+    if isinstance(operation, AnyApplyCount):
+        skus -= await imported_lines(backend, operation.count, skus)
     booked = BookedSpans(backend, Spans(moved=call.moved))
-    await booked.ask_about(counted_us)
+    await booked.ask_about(
+        {(sku, location): time_us for (sku, location), time_us in counted_us.items() if sku in skus}
+    )
     try:
         await booked.rebook()
     except OutcomeUnknown:  # Its key would resolve to the adjustments, and not to the count.
@@ -77,15 +83,15 @@ async def _count_times(backend: Backend, call: Call[Receipt]) -> dict[LevelKey, 
     }
 
 
-async def _has_spans(backend: Backend, counted_us: dict[LevelKey, int]) -> bool:
-    """Return whether a row with a span has been booked for a counted item since the first count."""
+async def _skus_with_spans(backend: Backend, counted_us: dict[LevelKey, int]) -> set[str]:
+    """Return the counted items for which a row with a span was booked since the first count."""
     skus = {sku for sku, _ in counted_us}
     filters = {"sku": min(skus)} if len(skus) == 1 else {}
+    found: set[str] = set()
     for cluster in {backend.cluster_of(sku) for sku in skus}:
         entries = await brief_entries_since(cluster, min(counted_us.values()), **filters)
-        if any(entry.sku in skus and _SPAN_FACT in (entry.note or "") for entry in entries):
-            return True
-    return False
+        found.update(entry.sku for entry in entries if _SPAN_FACT in (entry.note or ""))
+    return found & skus
 
 
 async def _check_reversal(

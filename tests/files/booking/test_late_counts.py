@@ -2,6 +2,7 @@
 
 import subprocess
 import sys
+from functools import partial
 
 import pytest
 from support.dated_shop import hour
@@ -75,6 +76,28 @@ def test_retry_of_a_late_count_is_replayed_without_a_question(shop, delivery, fo
     first = answered(send, AFTER, idempotency_key="noon")
     shop.reverse(first)
     assert send(idempotency_key="noon").seq == first.seq
+
+
+def test_goods_can_arrive_between_the_lines_of_a_stocktake(shop, delivery):
+    count = shop.open_count()
+    shop.record_count(count, {"MUG": 20}, occurred_at=hour(9))
+    shop.record_count(count, {"CUP": 25}, occurred_at=hour(14))
+    _, after, between = question_of(lambda: shop.apply_count(count)).answers
+    assert "14:00" in after.label
+    shop.apply_count(count, **between.options)
+    assert (shop.mugs, shop.level("CUP").on_hand) == (25, 25)
+
+
+@pytest.mark.parametrize(("side", "mugs"), [(BEFORE, 25), (AFTER, 30)])
+def test_answer_for_an_imported_sheet_is_not_asked_for_again(shop, delivery, side, mugs):
+    count = shop.open_count()
+    sheet = shop.write("sku,counted,occurred_at", f"MUG,25,{hour(12).isoformat()}")
+    answered(partial(shop.import_file, sheet, kind="count", count=count), side)
+    shop.record_count(count, {"CUP": 25}, occurred_at=hour(12))
+    apply = partial(shop.apply_count, count)
+    assert question_of(apply).skus == ("CUP",)
+    answered(apply)
+    assert (shop.mugs, shop.level("CUP").on_hand) == (mugs, 25)
 
 
 def test_counting_again_needs_no_answer(shop, delivery):

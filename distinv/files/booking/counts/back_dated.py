@@ -6,7 +6,7 @@ cancel them; see `history.rebookings`.
 """
 
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import partial
 from hashlib import sha256
 from typing import NamedTuple
@@ -18,12 +18,13 @@ from distinv.api import calls
 from distinv.api.arguments import all_happened
 from distinv.api.backend import Backend
 from distinv.api.history.commands import PastCommand
-from distinv.api.history.counts import latest_counts
+from distinv.api.history.counts import dated_lines, latest_counts
 from distinv.api.history.latest import entries_at, latest_entries
+from distinv.api.history.reading import read_command
 from distinv.errors import InvalidRequest
-from distinv.files.booking.counts.moved import RECOUNTED_SKUS_SHOWN, listed
+from distinv.files.booking.counts.moved import RECOUNTED_SKUS_SHOWN, listed, sides
 from distinv.files.booking.history.booked_rows import BookedRow, entries_of, rows_in
-from distinv.files.booking.history.marks import read_mark
+from distinv.files.booking.history.marks import batch_of, read_mark
 from distinv.files.booking.history.rebookings import Rebooking, reference_of, span_name
 from distinv.files.booking.report.reporting import can_report
 from distinv.files.questions import answer, asking
@@ -36,7 +37,7 @@ from distinv.files.reading.rows.spans import (
     written_answer,
 )
 from distinv.inventory.protocol.level_key import LevelKey
-from distinv.model import LedgerEntry, Question
+from distinv.model import Answer, LedgerEntry, Question
 
 COUNT_INCLUDED = "count_included"
 """The kind of the question."""
@@ -119,7 +120,7 @@ class BookedSpans:
 
     def _question(self, name: str, rows: list[BookedRow]) -> Question:
         shown = self._spans.shown
-        times_us = [self._counted_us[row.level] for row in rows]
+        times_us = sorted({self._counted_us[row.level] for row in rows})
         skus = sorted({row.entry.sku for row in rows})
         text = Message(
             "the goods that were imported at {booked} ({skus}) are booked as of {moved}, but may "
@@ -130,15 +131,21 @@ class BookedSpans:
             skus=listed(skus, RECOUNTED_SKUS_SHOWN),
             time=shown(min(times_us)),
         )
-        before = written_answer(before_us=min(times_us))
-        after = written_answer(after_us=max(times_us))
-        answers = (
+        answers = tuple(self._answers(name, times_us))
+        return CountQuestion(COUNT_INCLUDED, name, text, answers, tuple(skus))
+
+    def _answers(self, name: str, times_us: Sequence[int]) -> Iterable[Answer]:
+        if len(times_us) > 1:  # The goods may have moved between the counts of two items.
+            return sides(self._spans, name, times_us)
+        (time_us,) = times_us
+        before = written_answer(before_us=time_us)
+        after = written_answer(after_us=time_us)
+        return (
             answer(
                 Message("book them before the count, which includes them"), moved={name: before}
             ),
             answer(Message("leave them after the count"), moved={name: after}),
         )
-        return CountQuestion(COUNT_INCLUDED, name, text, answers, tuple(skus))
 
     async def rebook(self) -> None:
         """Move the included units before their counts. This leaves the present stock as it is."""
@@ -152,6 +159,21 @@ class BookedSpans:
             key = "rebook/" + sha256(repr((name, level)).encode()).hexdigest()[:32]
             call = calls.together(all_happened(operations, can_report(backend)), key)
             await backend.send(call, None)
+
+
+async def imported_lines(backend: Backend, stocktake: int, skus: Collection[str]) -> set[str]:
+    """Return those of some SKUs whose lines are from a file. Its import has asked about them."""
+    lines = await dated_lines(backend, stocktake)
+    seq_by_sku = {line.sku: line.seq for line in lines if line.sku in skus and line.parts is None}
+    seqs = sorted(set(seq_by_sku.values()))
+    is_imported = dict(zip(seqs, await backend.run_each(_is_imported, seqs), strict=True))
+    return {sku for sku, seq in seq_by_sku.items() if is_imported[seq]}
+
+
+async def _is_imported(backend: Backend, seq: int) -> bool:
+    command = await read_command(backend, seq)
+    batch = batch_of(command) if command else None
+    return batch is not None and batch.is_proven
 
 
 async def check_not_rebooked(backend: Backend, command: PastCommand, skus: Collection[str]) -> None:

@@ -40,6 +40,7 @@ from distinv.files.reading.rows.spans import (
     UNDATED_LINE,
     OpeningHours,
     Span,
+    Spans,
     written_answer,
 )
 from distinv.files.reading.rows.table import Table
@@ -298,7 +299,7 @@ class MovementCheck:
         )
         partly = answer(Message("book nothing, because they moved partly before and partly after"))
         answers = [
-            *self._sides(span.name, times_us),
+            *sides(self._spans, span.name, times_us),
             *self._hours(span, times_us),
             *self._exact_dates(span),
             *self._listed_returns(span, times_us),
@@ -317,7 +318,7 @@ class MovementCheck:
             skus=listed(sorted({sku for sku, _ in counted_us})),
             time=self._spans.shown(times_us[0]),
         )
-        before, after, *between = self._sides(span.name, times_us)
+        before, after, *between = sides(self._spans, span.name, times_us)
         answers = [
             Answer(Message("treat its goods as gone before the count"), before.options),
             Answer(Message("treat its goods as counted on the shelf"), after.options),
@@ -340,23 +341,6 @@ class MovementCheck:
             answer(Message("treat all these orders as counted"), moved={ALL_ORDERS: after}),
             *answers,
         ]
-
-    def _sides(self, name: str, times_us: Sequence[int]) -> Iterator[Answer]:
-        shown = self._spans.shown
-        first_us = times_us[0]
-        last_us = times_us[-1]
-        label = Message("book them before the count of {time}", time=shown(first_us))
-        yield answer(label, moved={name: written_answer(before_us=first_us)})
-        label = Message("book them after the count of {time}", time=shown(last_us))
-        yield answer(label, moved={name: written_answer(after_us=last_us)})
-        for earlier_us, later_us in pairwise(times_us):
-            label = Message(
-                "book them between the counts of {earlier} and {later}",
-                earlier=shown(earlier_us),
-                later=shown(later_us),
-            )
-            between = written_answer(after_us=earlier_us, before_us=later_us)
-            yield answer(label, moved={name: between})
 
     def _hours(self, span: Span, times_us: Sequence[int]) -> Iterator[Answer]:
         """Offer the longest opening hours that would settle the question, and the next ones."""
@@ -406,6 +390,25 @@ class MovementCheck:
         label = Message("book them now, because they have moved at exactly these times")
         answers = (answer(label, happened=True),) if can_report(self._backend) else ()
         return Question("happened", "", text, answers)
+
+
+def sides(spans: Spans, name: str, times_us: Sequence[int]) -> Iterator[Answer]:
+    """Yield the answers before, after and between some counts, whose times are sorted."""
+    shown = spans.shown
+    first_us = times_us[0]
+    last_us = times_us[-1]
+    label = Message("book them before the count of {time}", time=shown(first_us))
+    yield answer(label, moved={name: written_answer(before_us=first_us)})
+    label = Message("book them after the count of {time}", time=shown(last_us))
+    yield answer(label, moved={name: written_answer(after_us=last_us)})
+    for earlier_us, later_us in pairwise(times_us):
+        label = Message(
+            "book them between the counts of {earlier} and {later}",
+            earlier=shown(earlier_us),
+            later=shown(later_us),
+        )
+        between = written_answer(after_us=earlier_us, before_us=later_us)
+        yield answer(label, moved={name: between})
 
 
 def ticked_answer(options: Mapping[str, Any], *, gone: int, total: int) -> Answer:
