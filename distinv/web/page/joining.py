@@ -22,18 +22,22 @@ def is_old(visit: Visit, entered_us: int) -> bool:
     return visit.now() - datetime_of(entered_us) >= _ABANDONED_AFTER
 
 
-async def _open_at(visit: Visit, location: str) -> list[StocktakeCopy]:
-    """Return the location's open stocktakes, newest first."""
-    stocktakes = []
+async def _open_at(visit: Visit, location: str) -> list[int]:
+    """Return the ids of the location's open stocktakes, newest first.
+
+    Read only those that are needed, because each costs the history since its opening.
+    """
+    numbers = []
     async for count in visit.client.iter_counts(timeout=READ_TIMEOUT_S):
         if count.state == "open" and count.location == location:
-            stocktakes.append(await visit.stocktake(count.id, READ_TIMEOUT_S))
-    return stocktakes[::-1]
+            numbers.append(count.id)
+    return numbers[::-1]
 
 
 async def with_room(visit: Visit, location: str, lines: int = 1) -> StocktakeCopy | None:
     """Return the location's newest open stocktake that can take more lines."""
-    for stocktake in await _open_at(visit, location):
+    for number in await _open_at(visit, location):
+        stocktake = await visit.stocktake(number, READ_TIMEOUT_S)
         if len(stocktake.lines) + lines <= LIMITS.lines_per_command:
             return stocktake
     return None
@@ -90,7 +94,8 @@ async def continuation(
 
 async def _counting(visit: Visit, location: str, skus: Collection[str]) -> StocktakeCopy | None:
     """Return the open stocktake that has a line in force for one of the items."""
-    for stocktake in await _open_at(visit, location):
+    for number in await _open_at(visit, location):
+        stocktake = await visit.stocktake(number, READ_TIMEOUT_S)
         lines = [stocktake.lines[sku] for sku in skus if sku in stocktake.lines]
         if any(not line.superseded for line in lines):
             return stocktake

@@ -9,6 +9,7 @@ from support.web.asgi_shop import COUNT, on_hand, running_page
 from support.web.forms import forms_in
 from support.web.tab import Tab
 
+from distinv.api.history.stocktake_copies import StocktakeCopy
 from distinv.api.stock_copy import RECENT_ROWS
 from distinv.testing import jumping_clock
 from distinv.web.page import joining
@@ -194,6 +195,22 @@ async def test_start_continues_the_open_stocktake(shop, tabs):
     assert "Stocktake 1" in await send(tab, "begin")
     assert "Not discarded" in await tab.post("/ui/stocktakes?discard=1")
     assert [count.state async for count in shop.client.iter_counts()] == ["open"]
+
+
+async def test_list_reads_the_history_only_of_the_stocktake_to_continue(shop, tabs, monkeypatch):
+    tab, _ = tabs
+    for _ in range(3):
+        await shop.client.open_count()
+    loaded = []
+    load_parts = StocktakeCopy.load_parts
+
+    async def watched(copy, backend, row):
+        loaded.append(row.id)
+        await load_parts(copy, backend, row)
+
+    monkeypatch.setattr(StocktakeCopy, "load_parts", watched)
+    assert "Continue stocktake 4, begun" in await tab.open("/ui/stocktakes")
+    assert loaded == [4]
 
 
 async def test_abandoned_stocktake_lists_old_lines_first_or_is_discarded(shop, tabs, monkeypatch):
