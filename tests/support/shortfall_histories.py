@@ -313,8 +313,11 @@ class History:
             self._counts.append(booking)
 
     def record_stocktake(self, key: Key, _: int) -> None:
+        keys = [each for each in self._with_neighbors(key) if not self._is_being_counted(each)]
+        if not keys:
+            return
         number = self.store.open_count(location=key.location).id
-        self.stocktakes[number] = {key: self._new_count() for key in self._with_neighbors(key)}
+        self.stocktakes[number] = {key: self._new_count() for key in keys}
         for (sku, _), count in self.stocktakes[number].items():
             time = datetime_of(count.time)
             if self._chance(0.7):
@@ -323,6 +326,11 @@ class History:
             self.file.write_text(f"sku,on_hand\n{sku},{count.quantity}\n")
             report = self.store.import_file(self.file, kind="count", count=number, occurred_at=time)
             assert report.applied == 1
+
+    def _is_being_counted(self, key: Key) -> bool:
+        """Return whether an open stocktake has a line that no later figure has superseded."""
+        lines = [counts[key] for counts in self.stocktakes.values() if key in counts]
+        return any(not self.levels[key].figures_after(line.time) for line in lines)
 
     def apply_stocktake(self, *_) -> None:
         if not self.stocktakes:
