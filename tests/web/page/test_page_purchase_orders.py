@@ -84,6 +84,12 @@ async def test_incoming_shows_uncovered_backorders(shop):
     assert "Customers wait" not in (await opened(shop, "/ui/incoming")).text
 
 
+async def test_record_links_to_a_delivery_that_has_the_suppliers_number(shop, order):
+    delivery = await shop.client.receive({"MUG": 4}, against="PO-7", reference="DN-1")
+    (link,) = (await opened(shop, ORDER)).links("Last delivery")
+    assert f"seq={delivery.seq}" in link
+
+
 async def test_record_and_its_download_use_the_units_of_the_items(shop, order):
     await shop.client.receive({"FLOUR": 1_000}, against="PO-7")
     tab = await opened(shop, ORDER)
