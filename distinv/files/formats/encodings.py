@@ -113,7 +113,7 @@ def inspect_file(
             "the file is in UTF-8, but line {line} is damaged; type that line again",
             line=_undecodable_line(path, "utf-8"),
         )
-        raise _which_encoding(cause, sample, detected)
+        raise _which_encoding(cause, sample, _WESTERN)
     encoding = encoding or _accepted(detected, sample, usual if guess else "")
     return Content(encoding, digest, start.decode(encoding, "replace"), _note(sample, encoding))
 
