@@ -1,8 +1,9 @@
 """Decide for each sold line whether its goods still wait, or else in which span they have left.
 
-The date of an order is not its shipping time, unless the option `times` chooses it. Goods leave at
-their shipping date, or else between their last sighting and now. Only in a file without any sign of
-shipping, such as a till's, do the rows keep their own times.
+The date of an order is not its shipping time. Goods leave at their shipping date, or else between
+their last sighting and now. If the option `times` chooses the order's date, they are booked at the
+start of that span. Only in a file without any sign of shipping, such as a till's, do the rows keep
+their own times.
 """
 
 from collections.abc import Iterator, Sequence
@@ -257,6 +258,13 @@ class Shipping:
 
     # --- times ----------------------------------------------------------------------------------
 
+    @cached_property
+    def _is_order_date_chosen(self) -> bool:
+        reading = self._table.dates.reading
+        if reading is None or self._ordered is None:
+            return False
+        return reading.is_chosen and reading.column.label == self._ordered.label
+
     def _at_once(self, order: FileOrder, row: ImportRow) -> ImportRow:
         """Return a line that needs no shipping, and so leaves when it is ordered."""
         return self._within(replace(row, stage=LEFT), self._order_date(order) or _UNKNOWN)
@@ -278,9 +286,7 @@ class Shipping:
         span = Span(start_us, spans.open_end_us, name)
         row = self._within(row, span)
         is_old = reserved is None and spans.now_us - start_us > USUAL_WAIT_US
-        reading = self._table.dates.reading
-        is_dated_by_order = reading is not None and reading.is_chosen and stated == ordered
-        if ordered and (is_old or is_dated_by_order):
+        if ordered and (is_old or self._is_order_date_chosen):
             # Any time in the span gives the same stock, but reports need these on their own days.
             row = replace(row, about=replace(row.about, occurred=spans.narrowed(span).start_us))
         return row

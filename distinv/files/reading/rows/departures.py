@@ -134,17 +134,16 @@ def order_dates(table: Table) -> LineDates | None:
 
 
 def dates_are_departures(table: Table) -> bool:
-    """Return whether the rows have the times at which their goods moved, or chosen dates."""
+    """Return whether the rows have the times at which their goods moved, and not order dates."""
     reading = table.dates.reading
     label = table.heading_for("occurred_at") or ""
     if reading is not None:
         label = reading.column.heading
     if words_for("time_of_event").occurs_in(label):
         return True
-    if not label or names_departure(label):
+    is_chosen = bool(label) if reading is None else reading.is_chosen
+    if not is_chosen or names_departure(label):
         return False
-    if reading is not None:
-        return reading.is_chosen
     is_plain = words_for("time_plain").matches(label.partition("(")[0])
     return not is_plain and not words_for("time_of_order").occurs_in(label)
 
