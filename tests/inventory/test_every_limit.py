@@ -127,7 +127,8 @@ async def run_in_parts(shop: Deployment, commands: list[Any], step: int = 5_000)
 
 
 async def count_skus(shop: Deployment, size: int) -> None:
-    skus = [f"sku-{number}" for number in range(size)]
+    earlier = shop.machine._tables.counts.last  # Its stocktake may still have the same items.
+    skus = [f"sku-{earlier}-{number}" for number in range(size)]
     step = min(size // 2, 2_500)
     await run_in_parts(shop, [calls.put_item(sku) for sku in skus], step)
     await shop.run(calls.open_count())
