@@ -287,3 +287,9 @@ def test_correction_that_was_booked_as_further_goods_is_not_booked_again(shop):
     shop.now.now_us += DAY_US
     shop.answer(PLAIN, "A,36", "skip", replaces=wrong.import_id)
     assert shop.received() == [36, 0, 0]
+
+
+def test_large_note_is_no_correction_of_a_small_one_that_it_contains(shop):
+    shop.deliver(NOTE, "7,A,1")
+    shop.deliver(NOTE, "8,A,1 8,B,2 8,C,3")
+    assert shop.received() == [2, 2, 3]

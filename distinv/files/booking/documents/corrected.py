@@ -96,7 +96,8 @@ def _may_correct(file: ComparedFile, booked: Sequence[BookedDocument], rules: Ru
     if len(booked) > 1 and not booked_totals.keys() <= slots:
         return False  # The file may be about only one of the import's documents.
     if numbers.differ or days.differ:
-        return repeats_half(totals.items(), booked_totals)
+        keeps_rows = repeats_half(totals.items(), booked_totals)
+        return keeps_rows and repeats_half(booked_totals.items(), totals)
     if 2 * len(slots & booked_totals.keys()) >= len(slots | booked_totals.keys()):
         return True
     # The items differ, so only their SKUs may have been corrected.
