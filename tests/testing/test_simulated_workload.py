@@ -24,9 +24,12 @@ def test_workload_generates_every_command_of_the_reference_model() -> None:
     workload = Workload(Random(0), history, any_command=True, archiving=True)
     for command in SETUP:
         history.model.execute(command.operations)
-    for _ in range(200):  # Some forms are drawn only if there are orders, counts and shipments.
-        history.model.execute(workload.next().operations)
-    drawn = [each for _ in range(10_000) for each in workload.next().operations]
+    drawn = []
+    for number in range(10_000):
+        operations = workload.next().operations
+        drawn += operations
+        if number % 20 == 0:  # Some forms are drawn only if there are orders, counts and shipments.
+            history.model.execute(operations)
     assert {name for name, _ in drawn} == {*COMMANDS, "amend_as_read", "archive", "set_memo"}
     kinds = {type(build([each]).operations[-1]) for each in drawn}
     assert kinds == set(get_args(commands.Operation))
@@ -85,7 +88,7 @@ def test_short_runs_create_shortfalls_and_pay_them_off() -> None:
 
 def test_short_runs_often_succeed_with_returns_and_each_operation_on_incoming_goods() -> None:
     accepted: Counter[object] = Counter()
-    for seed in range(40):
+    for seed in range(120):
         history = History(Limits())
         model, workload = history.model, Workload(Random(seed), history, any_command=True)
         model.pass_time(EPOCH_US)
@@ -101,5 +104,5 @@ def test_short_runs_often_succeed_with_returns_and_each_operation_on_incoming_go
                 accepted[name] += 1  # For `receive`, this is a delivery that was matched.
     forms = [form for form, since in commands.OPERATION_SINCE.items() if since == Since.INCOMING]
     counts = {each: accepted[each] for each in [*forms, "receive", "reverse"]}
-    assert min(counts.values()) >= 8, counts
-    assert accepted[commands.TakeBack] >= 40, counts
+    assert min(counts.values()) >= 24, counts
+    assert accepted[commands.TakeBack] >= 120, counts
