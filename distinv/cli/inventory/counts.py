@@ -144,8 +144,8 @@ def add_to(commands: Commands) -> None:
         metavar="NAME=SIDE",
         type=_name_and_side,
         action="append",
-        help="say whether the count includes imported goods, as a question shows it (can be "
-        "repeated)",
+        help="say whether the count includes imported goods, as a question shows it; can be "
+        "repeated (default: ask)",
     )
     add_metadata(applied)
     discarded = add_command(
