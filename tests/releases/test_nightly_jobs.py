@@ -104,7 +104,10 @@ def first_failure(job, versions, importers, *, gives_answers=False) -> Failure |
             result = run_night(importers[version], folder, arguments)
             answered = set()
             while gives_answers and version == "today" and result["status"]:
-                answers = set(OFFERED_ANSWER.findall(result["output"])) - answered
+                answers = set(OFFERED_ANSWER.findall(result["output"]))
+                if "may be a correction of" in result["output"]:  # The nights are seconds apart.
+                    answers.add("--document file=book")
+                answers -= answered
                 if not answers:
                     break
                 answered |= answers
