@@ -131,7 +131,7 @@ def test_count_cannot_be_dated_before_a_salvage(path, new):
     tamper(path, LOSE_BLOCK, "DELETE FROM levels WHERE sku = 'SKU-0015'", "DELETE FROM last_counts")
     salvage(path, new)
     with opened(new) as store:
-        for unfinished in store.list_counts(state="open"):  # It has counted the same item.
+        for unfinished in store.list_counts():  # It has counted the same item.
             store.discard_count(unfinished)
         count, lines = store.open_count(), {"SKU-0015": 7}
         with pytest.raises(errors.Rejected, match="archived or lost"):
