@@ -9,7 +9,7 @@ import anyio
 import pytest
 from support.web.asgi_caller import Caller
 
-from distinv import LiveStock, new_key
+from distinv import InventoryClient, LiveStock, new_key
 from distinv.api.sending import send
 from distinv.credentials import make_claims, write_credential
 from distinv.testing import MemoryCluster, jumping_clock
@@ -62,6 +62,17 @@ def token(name):
 
 async def lose_quorum(shop):
     shop.cluster.cut(*await shop.cluster.followers())
+
+
+def lose_quorum_before(shop, monkeypatch, name):
+    """Let a form's queries succeed, and start the outage when a client's method is called."""
+    method = getattr(InventoryClient, name)
+
+    async def call_in_outage(*arguments, **options):
+        await lose_quorum(shop)
+        return await method(*arguments, **options)
+
+    monkeypatch.setattr(InventoryClient, name, call_in_outage)
 
 
 def exhaust_limits(monkeypatch):
@@ -161,17 +172,23 @@ async def test_retry_returns_504_while_the_first_request_is_being_read(shop, key
 
 @pytest.mark.parametrize("signed_in", [False, True])
 @pytest.mark.parametrize(
-    ("path", "fields"),
+    ("path", "fields", "command"),
     [
-        (MUG, {"action": "receive", "quantity": "1"}),
-        ("/ui/stocktakes", {"action": "begin"}),
+        (MUG, {"action": "receive", "quantity": "1"}, None),
+        ("/ui/stocktakes", {"action": "begin"}, "open_count"),
     ],
 )
-async def test_form_with_an_unknown_outcome_keeps_its_key(shop, key, path, fields, signed_in):
+async def test_form_with_an_unknown_outcome_keeps_its_key(
+    shop, key, path, fields, command, signed_in, monkeypatch
+):
+    await shop.client.discard_count(1)  # Starting would continue it, and send no command.
     name = credential_cookie(shop.client, {})
     headers = {"cookie": f"{name}={token('ann')}"} if signed_in else {}
     await post(shop, MUG, {"quantity": 1}, **headers)  # Open a session.
-    await lose_quorum(shop)
+    if command:
+        lose_quorum_before(shop, monkeypatch, command)
+    else:
+        await lose_quorum(shop)
     for _ in range(2):
         page = await post(shop, path, {**fields, "key": key}, **headers)
         assert page.status == 504
@@ -206,13 +223,7 @@ async def test_stocktake_with_an_unknown_outcome_keeps_its_key(shop, key, signed
 
 
 async def test_scan_outcome_is_still_unknown_after_a_failed_retry(shop, key, monkeypatch):
-    record_count = shop.client.record_count
-
-    async def record_in_outage(*arguments, **options):
-        await lose_quorum(shop)
-        return await record_count(*arguments, **options)
-
-    monkeypatch.setattr(shop.client, "record_count", record_in_outage)
+    lose_quorum_before(shop, monkeypatch, "execute")
     scan = "/ui/stocktake?id=1", {"action": "scan", "code": "MUG", "key": key}
     assert [(await post(shop, *scan)).status for _ in range(2)] == [504, 504]
     exhaust_limits(monkeypatch)
