@@ -36,7 +36,8 @@ async def test_no_route_ignores_a_failing_precondition(call):
     await call("POST", "/expect", {"lines": {"MUG": 1}, "reference": "PO-7"})
     requests = [(each.method, path, value) for each, path, value in every_request()]
     for route in call.app.routes[len({each.path for each, _, _ in every_request()}) :]:
-        requests.append((min(route.methods), f"{route.path}?sku=MUG&id=1&seq=3", None))
+        address = f"{route.path}?sku=MUG&id=1&seq=3&reference=PO-7"
+        requests.append((min(route.methods), address, None))
     assert {("GET", "/metrics"), ("POST", "/ui/article")} < {
         (method, path.partition("?")[0]) for method, path, _ in requests
     }
