@@ -119,7 +119,7 @@ async def test_new_item_is_created_once_and_never_replaces_another(shop):
     form = fields(await shop.text(path)) | {"sku": " OIL ", "name": "Oil", "unit": "l"}
     form |= {"scale": "2", "reorder_point": "1,5", "barcodes": "77"}
     for _ in range(2):
-        assert (await shop.post(path, **form)).headers["location"] == f"{COUNT}&code=OIL"
+        assert (await shop.post(path, **form)).headers["location"] == COUNT
     item = await shop.client.get_item("OIL")
     assert (item.name, item.unit, item.scale, item.barcodes) == ("Oil", "l", 2, ("77",))
     assert [low.reorder_point for low in await shop.client.list_low_stock()] == [150]
@@ -487,11 +487,12 @@ async def test_only_the_reviewed_differences_are_applied(shop):
     totals, shown = await review()
     assert [value for _, value in totals] == ["4", "−1 (+3, −4)", "+0.75 kg"]
     await shop.post(COUNT, code="MUG")
-    assert b"have changed" in (await shop.post(shown, action="apply")).body
+    assert b"Nothing was booked" in (await shop.post(shown, action="apply")).body
+    assert b"have changed" in (await shop.post(shown, action="apply", sums="yes")).body
     assert await shop.client.available("MUG") == 5
     _, shown = await review()
     for _ in range(2):
-        done = await shop.post(shown, action="apply", key="a")
+        done = await shop.post(shown, action="apply", sums="yes", key="a")
         assert done.status == 303
     assert await shop.client.available("MUG") == 2
 
