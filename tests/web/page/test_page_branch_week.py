@@ -125,7 +125,7 @@ def upload_a_delivery_note(clerk):
 def reorder_the_shirts(clerk, shop):
     clerk.click("Stock")
     clerk.click("Reordering")
-    assert clerk.read("#supply tbody a") == ["Oxford shirt", "Blue mug", "Wool scarf"]
+    assert clerk.read("#supply tbody a:not(.rule)") == ["Oxford shirt", "Blue mug", "Wool scarf"]
     clerk.look("13-reorder")
     shop.stock_up({"SHIRT": 200}, location="on-order", reference="PO-5")
     clerk.click("Search")
