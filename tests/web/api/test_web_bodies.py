@@ -48,11 +48,11 @@ async def test_unreadable_upload_returns_400_without_a_local_path(call):
 
 @pytest.mark.slow
 async def test_import_report_has_doubts_with_answers_as_parameters(call):
-    body = b"Code,Product,Cost,In stock\nPOT,Tea pot,2,7\n"
+    body = b"SKU,Name,Case barcode,In stock\nPOT,Tea pot,4012345678901,7\n"
     (doubt,) = (await call("POST", "/imports/set?dry_run=true", body=body)).json["doubts"]
     confirming = doubt["answers"][-1]["usage"]
     report = (await call("POST", f"/imports/set?dry_run=true&{confirming}", body=body)).json
-    assert (confirming, report["doubts"]) == ("map=Product=", [])
+    assert (confirming, report["doubts"]) == ("map=Case%20barcode=", [])
 
 
 @pytest.mark.slow
