@@ -288,7 +288,10 @@ class Owner:
             if any(each.key in keys for each in past.new_goods)
         ]
         if replaced:
-            return self._replacing(case, replaced)
+            # A completed note can also happen to resemble another one, which it does not correct.
+            is_guess = "may be a correction" in case.question.text
+            further = case.answer_with(documents={name: "book"}) if is_guess else None
+            return self._replacing(case, replaced) or further
         if self._is_about_other_source(case) and case.offered("source"):
             return _naming_the_till(case)
         further = {name: "book"}
