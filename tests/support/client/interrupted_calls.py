@@ -31,6 +31,8 @@ def trace(call: Callable[[], object], on_step: Callable[[str], None]) -> None:
     """Run `call`, and report the points where Python runs signal handlers, by function name."""
 
     def profile(frame: FrameType, event: str, argument: Any) -> None:
+        if event == "c_return" and argument.__name__ == "__enter__":
+            return  # Python runs no handler between acquiring a lock and entering its `with` block.
         if event in ("call", "c_return") and frame.f_globals["__name__"].startswith("distinv."):
             on_step(frame.f_code.co_qualname)
 
