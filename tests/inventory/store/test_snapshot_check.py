@@ -105,6 +105,29 @@ def test_snapshot_with_a_deeply_nested_session_is_damaged(tmp_path: Path) -> Non
         verify_received(data, tmp_path)
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("table", "change"),
+    [
+        ("distinv_incoming", "body = 7"),
+        ("distinv_incoming", "body = x'c1' WHERE state > 1"),
+        ("distinv_incoming", "state = 9"),
+        ("distinv_incoming", "reference = reference || 'x'"),
+        ("distinv_reorder_rules", "body = 7"),
+        ("distinv_reorder_rules", "body = x'c1'"),
+        ("distinv_reorder_rules", "location = location || 'x'"),
+    ],
+)
+def test_snapshot_with_invalid_incoming_goods_or_reorder_rules_is_damaged(
+    tmp_path: Path, table: str, change: str
+) -> None:
+    def forge(database: sqlite3.Connection) -> None:
+        assert database.execute(f"UPDATE {table} SET {change}").rowcount > 0
+
+    with pytest.raises(StoreDamaged):
+        verify_received(forged(sample_store(NEWEST_PROTOCOL), forge), tmp_path)
+
+
 # --- the receiver's disk ------------------------------------------------------------------------
 
 

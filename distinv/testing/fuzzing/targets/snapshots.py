@@ -33,7 +33,13 @@ from distinv.entry import (
 from distinv.errors import StorageError
 from distinv.inventory.apply.machine import Applied, StateMachine
 from distinv.inventory.database.check import problems
-from distinv.inventory.database.contents import Database, StoreState, read_state
+from distinv.inventory.database.contents import (
+    INCOMING,
+    REORDER_RULES,
+    Database,
+    StoreState,
+    read_state,
+)
 from distinv.inventory.database.schema import MEMORY
 from distinv.inventory.database.scrub import (
     drop_checksums,
@@ -67,6 +73,7 @@ is ten times slower.
 _PACKED = (
     *("ledger", "ledger_blocks", "expiries", "sessions"),
     *("reservations", "reservations", "counts", "partial_reversals"),
+    *(INCOMING, REORDER_RULES),
 )
 
 
