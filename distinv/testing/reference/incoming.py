@@ -53,6 +53,7 @@ def expect(
     location = location or before.location
     stated = {}
     for sku, units in by_sku(state.known_sums(lines, location)).items():
+        _check_same_unit(state, before, sku)
         if state.items[sku]["discontinued"] and units > before.line(sku).expected:
             raise Rejection("item_discontinued")
         stated[sku] = RecordLine(units, before.line(sku).received)
@@ -112,11 +113,14 @@ def settle_record(state: State, record: Record, lines: Lines, location: str) -> 
     for sku, name in arrived:
         if name == record.source:
             raise Rejection("rejected")
+        _check_same_unit(state, record, sku)
         is_unwanted = state.items[sku]["discontinued"] and not record.line(sku).expected
         if is_unwanted and not state.has_happened:
             raise Rejection("item_discontinued")
     units = by_sku(arrived)
-    add_to(state, evolve(record, last_delivery=state.seq), "received", units, booked=arrived)
+    arrived_in = record.arrived_in | {sku: state.unit(sku) for sku in units}
+    record = evolve(record, last_delivery=state.seq, arrived_in=arrived_in)
+    add_to(state, record, "received", units, booked=arrived)
     state.about["reference"] = state.about["reference"] or record.reference
     if record.source:
         _book_as_transfer(state, {(sku, TRANSIT): -units[sku] for sku in units} | arrived)
@@ -212,6 +216,12 @@ def _new_record(state: State, location: str) -> Record:
 def _was_finished(state: State, record: Record) -> bool:
     """Return whether an earlier command has finished a record."""
     return not record.incoming and record.version != state.seq
+
+
+def _check_same_unit(state: State, record: Record, sku: str) -> None:
+    """Reject if a record has received an item in another unit than today's."""
+    if record.line(sku).received and record.arrived_in[sku] != state.unit(sku):
+        raise Rejection("rejected")
 
 
 def _check_room(state: State, before: Record, lines: int) -> None:

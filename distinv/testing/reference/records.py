@@ -32,6 +32,8 @@ class Record:
     due: date | None = None
     version: int = 0
     last_delivery: int | None = None
+    arrived_in: dict[str, tuple[str, int]] = Factory(dict)
+    """The unit and scale of each item's latest delivery."""
     is_cancelled: bool = False
     """Whether this is an order that was closed before all of its goods had arrived."""
 

@@ -148,3 +148,29 @@ def test_invalid_arguments_are_refused(shop):
         shop.close_incoming("PO-7", goods="stolen")
     with pytest.raises(InvalidRequest, match="open, received or closed"):
         shop.list_incoming("late")
+
+
+@pytest.mark.parametrize("change", [{"unit": "kg"}, {"scale": 3}])
+def test_received_units_are_not_read_in_a_new_unit(shop, change):
+    shop.expect({"POT": 5, "MUG": 2}, reference="PO-7")
+    shop.receive({"POT": 5}, against="PO-7")
+    shop.ship({"POT": 5})
+    shop.put_item("POT", **change)
+    shop.receive({"MUG": 2}, against="PO-7")
+    with pytest.raises(Rejected, match="unit or scale of 'POT'"):
+        shop.expect({"POT": 8, "MUG": 2}, reference="PO-7", update=True)
+    with pytest.raises(Rejected, match="unit or scale of 'POT'"):
+        shop.receive({"POT": 1}, against="PO-7", happened=True)
+    shop.expect({"MUG": 3}, reference="PO-7", update=True)
+    assert (shop.level("POT").incoming, shop.level("MUG").incoming) == (0, 1)
+
+
+def test_order_takes_a_new_unit_for_an_item_that_has_not_arrived(shop):
+    shop.expect({"POT": 5}, reference="PO-7")
+    shop.reverse(shop.receive({"POT": 1}, against="PO-7"))
+    shop.close_incoming("PO-7")
+    shop.put_item("POT", unit="kg", scale=3)
+    shop.expect({"POT": 5_000}, reference="PO-7", update=True)
+    shop.receive({"POT": 2_000}, against="PO-7")
+    shop.expect({"POT": 6_000}, reference="PO-7", update=True)
+    assert shop.level("POT").incoming == 4_000

@@ -3,7 +3,7 @@
 import pytest
 from support.inventory.inventory_kit import DAY_US, CheckedStore, Log, outcome
 
-from distinv import QuantityExceeded, UnknownIncoming
+from distinv import QuantityExceeded, Rejected, UnknownIncoming
 from distinv.api import calls, query_builders
 from distinv.inventory.protocol.commands import Archive
 from distinv.inventory.protocol.history import fingerprint
@@ -71,3 +71,18 @@ def test_shortages_in_transit_are_listed_in_the_order_of_their_lines(shop: Check
     with pytest.raises(QuantityExceeded) as caught:
         shop.reverse(dispatch, lines)
     assert [each.sku for each in caught.value.shortages if each.location == TRANSIT] == ["B", "A"]
+
+
+def test_received_line_continues_only_in_its_own_unit(shop: CheckedStore) -> None:
+    shop.put_item("ROPE")
+    shop.expect({"ROPE": 5}, reference="PO-1")
+    shop.receive({"ROPE": 5}, against="PO-1")
+    shop.ship({"ROPE": 5})
+    shop.put_item("ROPE", unit="m")
+    with pytest.raises(Rejected, match="unit or scale"):
+        shop.expect({"ROPE": 8}, reference="PO-1", update=True)
+    with pytest.raises(Rejected, match="unit or scale"):
+        shop.receive({"ROPE": 1}, against="PO-1", happened=True)
+    shop.put_item("ROPE", unit="each")
+    shop.expect({"ROPE": 8}, reference="PO-1", update=True)
+    assert shop.level("ROPE").incoming == 3
