@@ -7,7 +7,7 @@ from attrs import evolve
 from support.dated_shop import DatedShop, hour
 from support.files.text_imports import TextImporter
 
-from distinv import AnswerNeeded, Layout
+from distinv import AnswerNeeded, InvalidRequest, Layout
 from distinv.files.booking.orders import ordered_before_list
 from distinv.files.reading.rows.systems import systems
 
@@ -142,6 +142,38 @@ def test_known_export_gets_no_orders_of_another_system(shop, load, products, ord
     if not is_list_first:
         load("set", *products, **EXPORTED)
     assert cups(shop) == (7, 3)
+
+
+CANCELLED = f"{SHOPIFY_ORDERS[0]},Cancelled at", f"{SHOPIFY_ORDERS[1]},{hour(13).isoformat()}"
+
+
+@pytest.mark.parametrize("is_by_hand", [False, True])
+def test_old_list_is_refused_after_its_order_was_cancelled(shop, load, is_by_hand):
+    load("orders", *SHOPIFY_ORDERS)
+    load("set", *SHOPIFY_PRODUCTS, **EXPORTED)
+    shop.at(14)
+    if is_by_hand:
+        shop.release(*shop.list_reservations("waiting"))
+    else:
+        load("orders", *CANCELLED)
+    with pytest.raises(InvalidRequest, match=r"'#1' .* export the products again"):
+        load("set", *SHOPIFY_PRODUCTS, **EXPORTED)
+    assert cups(shop) == (10, 0)
+
+
+def test_list_is_booked_if_its_order_was_cancelled_before_the_export(shop, load):
+    load("orders", *SHOPIFY_ORDERS)
+    shop.at(14)
+    load("orders", *CANCELLED)
+    load("set", *SHOPIFY_PRODUCTS, occurred_at=hour(13.5))
+    assert cups(shop) == (7, 0)
+
+
+def test_old_list_is_booked_if_its_undone_order_waits_again(shop, load):
+    shop.undo_import(load("orders", *SHOPIFY_ORDERS).import_id)
+    load("orders", *SHOPIFY_ORDERS)
+    load("set", *SHOPIFY_PRODUCTS, **EXPORTED)
+    assert cups(shop) == (10, 3)
 
 
 def test_known_export_gets_only_the_orders_of_its_source(shop, load):

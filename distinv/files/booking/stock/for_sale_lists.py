@@ -14,11 +14,12 @@ from itertools import batched
 from msgspec.structs import replace
 
 from distinv._util.messages import Message
-from distinv.api import calls
+from distinv.api import calls, paging
 from distinv.api.backend import Backend
 from distinv.api.history.latest import latest_entries
+from distinv.api.memos import list_with_memos
 from distinv.errors import InvalidRequest, ReservationClosed
-from distinv.files.booking.history.backorders import WaitingOrder, waiting_orders
+from distinv.files.booking.history.backorders import WaitingMemo, WaitingOrder, waiting_orders
 from distinv.files.booking.history.booked_rows import rows_in
 from distinv.files.formats.export_columns import TIME_COLUMN
 from distinv.files.questions import answer, asking
@@ -58,13 +59,37 @@ class SubtractedOrders:
         self._orders: defaultdict[LevelKey, list[WaitingOrder]] = defaultdict(list)
 
     async def load(self, backend: Backend) -> None:
-        for_sale = self._for_sale
-        if for_sale is None or backend.is_partitioned:  # No order waits on partitions.
+        if self._for_sale is None or backend.is_partitioned:  # No order waits on partitions.
             return
         for order in await waiting_orders(backend):
-            if order.memo.is_missing_from(for_sale) and self._shop in (None, order.memo.shop):
+            if self._is_subtracted(order.memo):
                 for level in order.units:
                     self._orders[level].append(order)
+
+    def _is_subtracted(self, memo: WaitingMemo) -> bool:
+        if self._for_sale is None:
+            return False
+        return memo.is_missing_from(self._for_sale) and self._shop in (None, memo.shop)
+
+    async def check_none_released(self, backend: Backend, rows: Iterable[ImportRow]) -> None:
+        """Raise InvalidRequest if the figures lack an order that has been released since."""
+        listed_us = await backend.run_blocking(partial(_times_of, rows))
+        if not listed_us or backend.is_partitioned:
+            return
+        waiting = {order.reference for orders in self._orders.values() for order in orders}
+        async for row in paging.rows(backend, partial(list_with_memos, "released")):
+            memo = WaitingMemo.decode(row.memo)
+            if memo is None or row.stored.reference in waiting or not self._is_subtracted(memo):
+                continue
+            for sku, location, _ in row.stored.lines:
+                if memo.ordered_us <= listed_us.get((sku, location), OPEN) <= memo.seen_us:
+                    raise InvalidRequest(
+                        Message(
+                            "order {order!r} waited at the time of this list, and has been "
+                            "canceled or undone since; export the products again",
+                            order=row.stored.reference,
+                        )
+                    )
 
     def ask_about_figures(self, rows: Iterable[ImportRow]) -> None:
         """Raise AnswerNeeded if orders wait for the items of a list that may lack them."""

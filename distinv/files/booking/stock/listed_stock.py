@@ -112,6 +112,7 @@ class ListedStock:
         if self._is_for_sale:
             await self._backend.run_blocking(partial(self._subtracted.ask_about_shop, rows()))
             await check_nothing_left_since(self._backend, rows(), preview.included)
+            await self._subtracted.check_none_released(self._backend, rows())
         else:
             await self._backend.run_blocking(partial(self._subtracted.ask_about_figures, rows()))
         if self._shortfalls == "keep":
