@@ -54,9 +54,10 @@ async def _settle_spans(backend: Backend, call: Call[Receipt]) -> None:
     from distinv.files.reading.rows.spans import Spans
 
     (operation,) = call.operations
+    booked = BookedSpans(backend, Spans(moved=call.moved))
     if isinstance(operation, AnyApplyCount):
         skus -= await imported_lines(backend, operation.count, skus)
-    booked = BookedSpans(backend, Spans(moved=call.moved))
+        await booked.load_parts(operation.count)
     await booked.ask_about(
         {(sku, location): time_us for (sku, location), time_us in counted_us.items() if sku in skus}
     )

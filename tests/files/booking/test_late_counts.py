@@ -8,7 +8,15 @@ import pytest
 from support.dated_shop import hour
 from support.files.waiting_shop import WOO, WaitingShop, woo
 
-from distinv import AnswerNeeded, InvalidRequest, OutcomeUnknown, StaleVersion, Unavailable, calls
+from distinv import (
+    AnswerNeeded,
+    InvalidRequest,
+    OutcomeUnknown,
+    Rejected,
+    StaleVersion,
+    Unavailable,
+    calls,
+)
 from distinv.api.backend import backend_of
 from distinv.credentials import make_claims
 from distinv.testing import MemoryCluster
@@ -98,6 +106,31 @@ def test_answer_for_an_imported_sheet_is_not_asked_for_again(shop, delivery, sid
     assert question_of(apply).skus == ("CUP",)
     answered(apply)
     assert (shop.mugs, shop.level("CUP").on_hand) == (mugs, 25)
+
+
+@pytest.fixture
+def two_shelves(shop):
+    """10 mugs are counted at 18:00, and 8 at noon of the next day, which has a sale of 2."""
+    count = shop.at(18).open_count()
+    shop.record_count(count, {"MUG": 10})
+    shop.at(36).record_count(count, {"MUG": 8}, add=True)
+    sales = shop.write("reference,sku,quantity,date", f"1,MUG,2,{hour(36).date()}")
+    shop.at(44).import_file(sales, kind="orders")
+    return partial(shop.apply_count, count)
+
+
+@pytest.mark.parametrize(("side", "mugs"), [("uncounted", 18), ("counted", 16)])
+def test_sale_before_the_last_part_makes_a_line_uncertain(shop, two_shelves, side, mugs):
+    with pytest.raises(Rejected) as rejected:
+        answered(two_shelves)
+    assert rejected.value.reason == "count_uncertain"
+    two_shelves(sides={"MUG": side})
+    assert shop.mugs == mugs
+
+
+def test_sale_after_the_last_part_is_subtracted_from_a_line(shop, two_shelves):
+    answered(two_shelves, AFTER)
+    assert shop.mugs == 16
 
 
 def test_counting_again_needs_no_answer(shop, delivery):

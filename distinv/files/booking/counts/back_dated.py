@@ -56,6 +56,7 @@ class _Part(NamedTuple):
     name: str
     level: LevelKey
     moved_us: int
+    counted_us: int
 
 
 class BookedSpans:
@@ -65,6 +66,8 @@ class BookedSpans:
         self._backend = backend
         self._spans = spans
         self._counted_us: dict[LevelKey, int] = {}
+        self._last_part_us: dict[str, int] = {}
+        """By SKU, the end of a stocktake's line that was counted in parts."""
         self._included: Counter[_Part] = Counter()
 
     @property
@@ -74,6 +77,18 @@ class BookedSpans:
         for part, change in self._included.items():
             units[part.level] += change
         return units
+
+    async def load_parts(self, stocktake: int) -> None:
+        """Call this before `ask_about` for the lines of a stocktake."""
+        lines = await dated_lines(self._backend, stocktake)
+        self._last_part_us = {line.sku: line.parts.last.time_us for line in lines if line.parts}
+
+    def _count_time(self, row: BookedRow) -> int:
+        """A span that begins after a line's first part may still contain its last one."""
+        first_us = self._counted_us[row.level]
+        if (row.mark.document.since_us or 0) <= first_us:
+            return first_us
+        return self._last_part_us.get(row.entry.sku, first_us)
 
     async def ask(self, rows: Iterable[ImportRow]) -> None:
         """Like `ask_about`, for the rows of a file."""
@@ -97,13 +112,13 @@ class BookedSpans:
             if since_us is None or not row.units:
                 continue
             name = span_name(row.mark)
-            time_us = counted_us[row.level]
+            time_us = self._count_time(row)
             is_rebooked = (reference_of(name), *row.level) in rebooked
             if is_rebooked or not since_us < time_us < row.moved_us:
                 continue
             answered = answered_span(self._spans.answers.get(name, PARTLY))
             if answered.end_us < time_us:
-                self._included[_Part(name, row.level, row.moved_us)] += row.units
+                self._included[_Part(name, row.level, row.moved_us, time_us)] += row.units
             elif answered.start_us < time_us:
                 unanswered[name].append(row)
         if unanswered:
@@ -120,7 +135,7 @@ class BookedSpans:
 
     def _question(self, name: str, rows: list[BookedRow]) -> Question:
         shown = self._spans.shown
-        times_us = sorted({self._counted_us[row.level] for row in rows})
+        times_us = sorted({self._count_time(row) for row in rows})
         skus = sorted({row.entry.sku for row in rows})
         text = Message(
             "the goods that were imported at {booked} ({skus}) are booked as of {moved}, but may "
@@ -150,10 +165,10 @@ class BookedSpans:
     async def rebook(self) -> None:
         """Move the included units before their counts. This leaves the present stock as it is."""
         backend = self._backend
-        for (name, level, moved_us), units in self._included.items():
+        for (name, level, moved_us, counted_us), units in self._included.items():
             if not units:
                 continue
-            before_us = min(self._counted_us[level] - 1, backend.clock_us() - BELIEVED_US)
+            before_us = min(counted_us - 1, backend.clock_us() - BELIEVED_US)
             rebooking = Rebooking(reference_of(name), level, before_us, moved_us)
             operations = rebooking.adjustments(units)
             key = "rebook/" + sha256(repr((name, level)).encode()).hexdigest()[:32]
