@@ -20,23 +20,36 @@ from distinv.inventory.protocol.operations.stocktakes import AnyApplyCount
 from distinv.inventory.protocol.reasons import meaning_of
 from distinv.model import Receipt
 
+_REVERSALS = Reverse, ReverseLines
 _SPAN_FACT = " since_us="
 """Part of the note of each imported row that has a span; see `files.booking.history.marks`."""
 
 
 async def send_checked(backend: Backend, call: Call[Receipt], timeout: Timeout) -> Receipt:
-    """Like `send`, for a count or a reversal. A credential without `read` skips the checks."""
-    if call.moved or backend.claims is None or backend.claims.may("read"):
-        (operation,) = call.operations
-        timed = TimedBackend(backend, timeout)
+    """Like `send`, for a count. A credential without `read` skips the checks."""
+    if call.moved or _may_read(backend):
         try:
-            if isinstance(operation, Reverse | ReverseLines):
-                await _check_reversal(timed, call, operation)
-            else:
-                await _settle_spans(timed, call)
+            await _settle_spans(TimedBackend(backend, timeout), call)
         except DistinvError as error:
             raise backend.error_before_sending(call.idempotency_key, error) from None
     return await send(backend, call, timeout)
+
+
+async def send_with_checked_reversals(
+    backend: Backend, call: Call[Receipt], timeout: Timeout
+) -> Receipt:
+    """Like `send_checked`, for a command that may have reversals. Its counts are not checked."""
+    for index, operation in enumerate(call.operations):
+        if isinstance(operation, _REVERSALS) and _may_read(backend):
+            try:
+                await _check_reversal(TimedBackend(backend, timeout), call, index, operation)
+            except DistinvError as error:
+                raise backend.error_before_sending(call.idempotency_key, error) from None
+    return await send(backend, call, timeout)
+
+
+def _may_read(backend: Backend) -> bool:
+    return backend.claims is None or backend.claims.may("read")
 
 
 async def _is_retry(backend: Backend, call: Call[Receipt]) -> bool:
@@ -96,13 +109,13 @@ async def _skus_with_spans(backend: Backend, counted_us: dict[LevelKey, int]) ->
 
 
 async def _check_reversal(
-    backend: Backend, call: Call[Receipt], reversal: Reverse | ReverseLines
+    backend: Backend, call: Call[Receipt], index: int, reversal: Reverse | ReverseLines
 ) -> None:
     """Raise InvalidRequest for the correction of a row that has been moved before a count."""
     is_elsewhere = isinstance(reversal, ReverseLines) and reversal.is_elsewhere
     if is_elsewhere or meaning_of(reversal.about.reason) == RETURNED:
         return  # The goods move now, whenever the row's goods have moved.
-    for _, sku in call.receipt_skus:
+    if sku := dict(call.receipt_skus).get(index):
         backend = backend.cluster_of(sku)
     if backend.is_partitioned:
         return  # The command will be rejected, because each partition has its own seqs.

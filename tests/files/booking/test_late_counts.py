@@ -234,6 +234,15 @@ def test_reverse_refuses_to_correct_a_rebooked_row(shop, delivery):
     assert (shop.mugs, shop.level("CUP").on_hand) == (23, 20)
 
 
+def test_execute_refuses_to_correct_a_rebooked_row(shop, delivery):
+    seq = shop.seq
+    answered(single_count(shop))
+    with pytest.raises(InvalidRequest, match="undo_import"):
+        shop.execute([calls.reverse(seq, {"CUP": 5}), calls.reverse(seq, {"MUG": 5})])
+    shop.execute([calls.reverse(seq, {"CUP": 5})])
+    assert (shop.mugs, shop.level("CUP").on_hand) == (25, 20)
+
+
 def test_reverse_corrects_a_row_that_stays_after_the_count(shop, delivery):
     seq = shop.seq
     answered(single_count(shop), AFTER)
