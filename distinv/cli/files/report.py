@@ -105,13 +105,13 @@ def _show_largest_changes(report: ImportReport, limit: int | None = None) -> Non
     rows = []
     for change in report.largest_changes[:limit]:
         item = report.scaled_items.get(change.sku)
-        levels = _in_unit(item, change.before), _in_unit(item, change.after)
+        levels = in_unit(item, change.before), in_unit(item, change.after)
         rows.append((change.sku, change.location, *levels))
     title = f"{report.level_change_count} levels would change; the largest changes:"
     print_table(("sku", "location", "before", "after"), rows, title=title)
 
 
-def _in_unit(item: Item | None, quantity: int) -> Amount | int:
+def in_unit(item: Item | None, quantity: int) -> Amount | int:
     return quantity if item is None else amount_of(item, quantity)
 
 
@@ -122,7 +122,7 @@ def show_waiting(
     if not changes:
         return
     rows = [
-        (line.sku, line.location, _in_unit(items.get(line.sku), line.quantity))
+        (line.sku, line.location, in_unit(items.get(line.sku), line.quantity))
         for line in changes[:limit]
     ]
     print_table(("sku", "location", "change"), rows, title="units awaiting shipment:")

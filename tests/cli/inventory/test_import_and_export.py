@@ -217,6 +217,17 @@ def test_undo_takes_an_import_back_and_lists_the_rest(shop: CommandLine, write: 
 
 
 @pytest.mark.slow
+def test_undo_shows_quantities_in_their_unit(shop: CommandLine, write: Write) -> None:
+    shop("items", "put", "imp-undo-kg", "--unit", "kg", "--scale", "3")
+    file = write("flour.csv", "sku,quantity,unit", "imp-undo-kg,2,kg")
+    assert shop("import", file, "--kind", "receive", "--import-id", "undo-kg").status == 0
+    assert shop("ship", "imp-undo-kg=0.5kg").status == 0
+    preview = shop("import", "--undo", "undo-kg", "--dry-run").out
+    assert "-1.500 kg" in preview
+    assert "-0.500 kg" in preview
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["receive", "set"])
 def test_undone_import_cannot_be_reversed(shop: CommandLine, write: Write, kind: str) -> None:
     stocked(shop, f"imp-twice-{kind}")
