@@ -80,6 +80,17 @@ async def test_reordering_suggests_the_servers_quantity_even_without_sales(shop)
     assert await orders(shop, "location=york") == {"": {"MUG": "4"}}
 
 
+async def test_reordering_for_all_locations_names_a_branch_at_its_own_point(shop):
+    await shop.client.put_location("york")
+    await shop.client.set_reorder_point("MUG", 2, location="york", up_to=4)
+    assert await orders(shop, "location=") == {"": {"MUG": ""}}
+    tab = await opened(shop, "/ui/reorder?location=")
+    (link,) = tab.links("Low at york")
+    assert await orders(shop, link.partition("?")[2]) == {"": {"MUG": "4"}}
+    await shop.client.expect({"MUG": 4}, reference="PO-1", location="york")
+    assert await orders(shop, "location=") == {}
+
+
 async def test_reordering_groups_by_the_attribute_or_else_the_latest_order(shop, monkeypatch):
     for sku in "CUP", "FLOUR", "MUG":
         await shop.client.put_item(sku)
