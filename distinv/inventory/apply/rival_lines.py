@@ -11,21 +11,18 @@ so a new count may supersede it.
 from typing import NamedTuple
 
 from distinv._util.work import reporting_work
-from distinv.config import SECOND
 from distinv.inventory.apply.stocktake_rows import find_open, indexes_of
 from distinv.inventory.apply.transaction import OperationRejected, Transaction
 from distinv.inventory.protocol.commands import AddToCount, RecordCount
 from distinv.inventory.protocol.outcomes import CountLineRow
 from distinv.inventory.protocol.rejections import Reason
-
-_ABANDONED_AFTER_US = 24 * 3_600 * SECOND
+from distinv.inventory.protocol.rules import ABANDONED_AFTER_US
 
 
 class _Rival(NamedTuple):
     """A line of another stocktake. The fields are in sort order."""
 
     seq: int
-    """The newest command that has given the line or one of its parts a time."""
     counted_us: int
     """The time of its last part, which may be back-dated."""
     sku: str
@@ -44,16 +41,13 @@ def check_no_rival(transaction: Transaction, operation: RecordCount | AddToCount
     if not rivals:
         return
     newest = max(rivals)  # Log time never decreases, so the other lines are at least as old.
-    if transaction.time_us - _entered_us(transaction, newest) < _ABANDONED_AFTER_US:
+    if transaction.time_us - _entered_us(transaction, newest) < ABANDONED_AFTER_US:
         raise OperationRejected(Reason.COUNTED_ELSEWHERE, newest.sku, newest.stocktake)
 
 
 def _rival_of(line: CountLineRow, stocktake: int) -> _Rival:
-    parts = line.parts
-    if parts is None:
-        return _Rival(line.seq, line.time_us, line.sku, stocktake)
-    seq = max(parts.earliest.seq, parts.first.seq, parts.last.seq)
-    return _Rival(seq, parts.last.time_us, line.sku, stocktake)
+    counted_us = line.parts.last.time_us if line.parts else line.time_us
+    return _Rival(line.newest_seq, counted_us, line.sku, stocktake)
 
 
 def _entered_us(transaction: Transaction, rival: _Rival) -> int:

@@ -1,6 +1,8 @@
 """Two open stocktakes of a location cannot count the same item within 24 hours."""
 
 import pytest
+from support.dated_shop import DatedShop, hour
+from support.files.reports import report_of
 from support.inventory.history_kit import HOUR_US, History, count
 from support.inventory.inventory_kit import DAY_US
 
@@ -141,6 +143,20 @@ def test_imported_count_sheet_is_rejected_whole_and_can_be_repeated(tmp_path):
         store.discard_count(first)
         store.import_file(sheet, kind="count", count=second.id, occurred_at="now")
         assert len(store.get_count(second).lines) == 2
+
+
+@pytest.mark.parametrize(("hours", "lines"), [(23, [3]), (25, [])])
+def test_dry_run_of_a_count_sheet_foresees_the_rejection(tmp_path, hours, lines):
+    sheet = tmp_path / "sheet.csv"
+    sheet.write_text("sku,on_hand\nCUP,2\nMUG,7\n")
+    with DatedShop() as store:
+        store.execute([calls.put_item("CUP"), calls.put_location("back")])
+        store.at(12).record_count(store.open_count(), {"MUG": 11}, occurred_at=hour(1))
+        store.at(12 + hours).record_count(store.open_count(location="back"), {"CUP": 1})
+        options = {"kind": "count", "count": store.open_count(), "occurred_at": "now"}
+        preview = report_of(store.import_file, sheet, dry_run=True, **options)
+        assert [error.line for error in preview.errors] == lines
+        assert preview.errors == report_of(store.import_file, sheet, **options).errors
 
 
 @pytest.mark.slow

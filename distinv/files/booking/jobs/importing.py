@@ -48,6 +48,7 @@ from distinv.files.reading.rows.table import Table
 from distinv.import_report import ImportReport
 from distinv.inventory.protocol.kits import parts_of
 from distinv.inventory.protocol.level_key import LevelKey
+from distinv.inventory.protocol.rejections import Reason, error_of
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.layout import Layout
 from distinv.model import Count, Incoming, Item, Line, Location, Shortage
@@ -153,6 +154,8 @@ class Import(ABC):
         """The earlier imports of this very file, and the next one, unless the user gave an id."""
         self.plan = Plan(table.options.source_name)
         self.incoming: tuple[Incoming, ...] = ()
+        self.counted_elsewhere: Mapping[str, int] = {}
+        """For a dry run, the other open stocktakes that have counted items, by SKU."""
         self._has_id_conflict = False
         """Whether an earlier run used this import id for different rows, which stops this one."""
         self._lacks_stock = False
@@ -360,7 +363,7 @@ class Import(ABC):
             self._reject_names(items, locations)
 
     def _add_counted_already(self, stocktake: Count, problems: dict[str, Problem]) -> None:
-        """Add a problem for each item whose count in the stocktake this file would overwrite."""
+        """Add a problem for each item that this stocktake, or another one, has already counted."""
         for line in stocktake.lines:
             if line.sku in self._names.items and not line.superseded:
                 text = Message(
@@ -369,6 +372,10 @@ class Import(ABC):
                     sku=line.sku,
                 )
                 problems.setdefault(line.sku, (InvalidRequest.code, text))
+        for sku, rival in self.counted_elsewhere.items():
+            if sku in self._names.items:
+                error = error_of(Reason.COUNTED_ELSEWHERE, sku, rival)
+                problems.setdefault(sku, (error.code, text_of(error)))
 
     def _merge_with_wrong_counts(self, stocktake: Count) -> None:
         """Tie the valid counts of an item to its rejected one, so that no partial sum is recorded.
