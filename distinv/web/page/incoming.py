@@ -189,13 +189,12 @@ async def table(visit: Visit) -> FilteredRows:
     """Return the lines of one record for a download."""
     _ = visit.language
     record = await read_record(visit)
-    due = record.due.isoformat() if record.due else None
-    about = record.reference, record.source or record.supplier, record.location, due
+    about = record.reference, record.source or record.supplier, record.location, record.due
     rows: list[Row] = []
     for line in record.lines:
         item = visit.item(line.sku)
         amounts = map(item.from_units, (line.expected, line.received, line.outstanding))
-        rows.append((*about, item.sku, item.name, *amounts, item.unit))
+        rows.append((*about, item.sku, item.name, *amounts, _.unit_name(item.unit)))
     origin = _("From") if record.source else _("Supplier")
     expected = _("Sent") if record.source else _("Ordered")
     headings = [_("Reference"), origin, _("Location"), _("Due"), _("SKU"), _("Name")]

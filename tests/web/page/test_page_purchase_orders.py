@@ -100,6 +100,14 @@ async def test_record_and_its_download_use_the_units_of_the_items(shop, order):
     assert flour[1] == as_text("=Clay <b>")
 
 
+async def test_german_download_has_a_plain_date_and_a_german_unit(shop, order):
+    tab = await opened(shop, ORDER)
+    await tab.open(tab.links("Download CSV")[0] + "&lang=de")
+    (mug,) = [line for line in tab.html.splitlines() if "MUG" in line]
+    assert ";2001-02-03;" in mug
+    assert mug.endswith(';"Stück"')
+
+
 @pytest.mark.parametrize("query", ["", "reference=none", f"reference={'x' * 300}"])
 async def test_unknown_record_is_not_found(shop, query):
     assert (await opened(shop, f"/ui/incoming/record?{query}")).status == 404
