@@ -81,7 +81,7 @@ def digest_of(page, url):
 def test_shop_of_the_quick_start_survives_the_loss_of_its_data(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
-    start, restore, _demo = shop_commands()
+    start, restore = shop_commands()
     data = Path(start[start.index("--data") + 1])
     folder = state_folder() / "backups"
     beacon_port = free_port()

@@ -14,7 +14,7 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
-from documents import ROOT, sections
+from documents import DOCS, ROOT, sections
 from support.polling import eventually_blocking
 
 from distinv import PermissionDenied, Unavailable
@@ -23,8 +23,21 @@ from distinv.sync import InventoryClient
 QUICK_START = ROOT / "docs/start/quickstart.md"
 OWN_SHOP = ("starting-a-shop", "growing-your-shop-to-three-servers")
 """The sections that are meant to change the reader's shop."""
-INSTALLATION = ("quick-start", "installation", "adding-distinv-to-your-application")
-PAGES = (ROOT / "README.md", QUICK_START, ROOT / "examples/README.md")
+INSTALLATION = ("quick-start", "installation")
+EXPERIMENTS_IN_GUIDES = (
+    ("use/testing.md", "starting-a-trial-cluster"),
+    ("run/deployment.md", "embedding-a-server"),
+    ("use/testing.md", "resetting-a-development-cluster"),
+    ("use/inventory.md", "using-distinv-without-servers"),
+    ("run/deployment.md", "running-on-several-machines"),
+)
+WALKS = (
+    sections(ROOT / "README.md"),
+    sections(QUICK_START),
+    {anchor: sections(DOCS / page)[anchor] for page, anchor in EXPERIMENTS_IN_GUIDES},
+    sections(ROOT / "examples/README.md"),
+)
+"""The sections that the reader follows, by anchor. The servers of each walk stop at its end."""
 OWN_DIRECTORIES = ("shop", "backups", "node-1")
 """A shop's directories. Earlier editions of the quick start put its data in `node-1`."""
 MEMBER_ROLES = ("leader", "follower", "learner")
@@ -202,8 +215,8 @@ def main() -> None:
         before = state_of(shop)
         # The guides for operators have their readers export this variable.
         os.environ["DISTINV_CLUSTER"] = "shop"
-        for page in PAGES:
-            for anchor, section in sections(page).items():
+        for walk in WALKS:
+            for anchor, section in walk.items():
                 if anchor in (*OWN_SHOP, *INSTALLATION):
                     continue
                 for language, text in steps(section):

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from documents import DOCS, ROOT, sections
 from isolated import run_isolated
-from shop_owner import OWN_SHOP, PAGES
+from shop_owner import OWN_SHOP, WALKS
 
 USES_THE_SHOP = re.compile(
     r"""(?:--cluster[ =]|CLUSTER=|CLUSTER", "|(?:Cluster|Client)\(\s*"|\.py )shop\b(?!-)"""
@@ -23,11 +23,13 @@ def test_experiments_leave_the_running_shop_unchanged(tmp_path: Path) -> None:
 
 def test_no_experiment_or_example_names_the_shop() -> None:
     """This also covers the fragments and the examples that the test above does not run."""
+    # The test above checks that the quick start's client only reads the shop.
+    may_name_the_shop = (*OWN_SHOP, "quick-start", "using-the-python-client")
     texts = {
-        f"{page.relative_to(ROOT)}#{anchor}": section
-        for page in (*PAGES, DOCS / "start/tutorial.md")
-        for anchor, section in sections(page).items()
-        if anchor not in (*OWN_SHOP, "quick-start")
+        f"{anchor} in walk {number}": section
+        for number, walk in enumerate([*WALKS, sections(DOCS / "start/tutorial.md")])
+        for anchor, section in walk.items()
+        if anchor not in may_name_the_shop
     }
     for path in (*ROOT.glob("examples/*.py"), *ROOT.glob("examples/*/*")):
         if path.suffix in (".py", ".md", ".mjs") and path.parent.name != "deploy":

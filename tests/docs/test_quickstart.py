@@ -17,7 +17,7 @@ from distinv.testing.processes import ServerProcesses
 
 @pytest.fixture(scope="module")
 def servers(quick_program: tuple[str, str]) -> Iterator[ServerProcesses]:
-    """One server without a key, holding the stock left by the quick start's shell commands."""
+    """One server without a key, which has one item in stock."""
     with (
         start_blocking_portal() as portal,
         portal.wrap_async_context_manager(
@@ -32,7 +32,7 @@ def servers(quick_program: tuple[str, str]) -> Iterator[ServerProcesses]:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("block", documented_blocks("program"), ids=str)
-def test_quickstart_program_sells_an_order(
+def test_quickstart_program_prints_the_stock(
     block: Block,
     servers: ServerProcesses,
     monkeypatch: pytest.MonkeyPatch,
@@ -40,9 +40,11 @@ def test_quickstart_program_sells_an_order(
 ) -> None:
     """The programs must work without a key, because the reader has not created one yet."""
     monkeypatch.setattr("distinv.client.client.lan", lambda: servers.config)
-    program = block.text.replace('"trial"', repr(servers.cluster))
+    program = block.text.replace('"shop"', repr(servers.cluster))
     exec(compile(program, str(block), "exec"), {"__name__": "__main__"})
-    assert any(part.isdecimal() for part in capsys.readouterr().out.split())
+    sku, available = capsys.readouterr().out.split()
+    assert sku == "85123A"
+    assert available.isdecimal()
 
 
 def test_celery_task_sells_a_redelivered_order_once(

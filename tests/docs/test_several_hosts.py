@@ -1,4 +1,4 @@
-"""The quick start's steps for several machines end in one shop, whatever the network does."""
+"""The manual's steps for several machines end in one shop, whatever the network does."""
 
 import json
 import re
@@ -53,7 +53,7 @@ def test_shop_of_the_readme_gets_a_key_and_grows_to_three_hosts(chain):
 
 
 def test_new_shop_on_hosts_that_are_cut_off_becomes_one_cluster(chain):
-    section = QUICK_START["running-on-several-machines"]
+    section = sections(DOCS / "run/deployment.md")["running-on-several-machines"]
     options = "--cluster chain --key chain.key"
     chain.run("one", commands(section, "keygen")[0])
     for number, host in enumerate(HOSTS, start=1):
