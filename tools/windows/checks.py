@@ -140,7 +140,8 @@ def test_demo_ends_with_verdict_ok():
     assert re.search(r"verdict +ok", run_python("-m", "distinv", "demo"))
 
 
-def test_server_process_bypasses_the_launcher_of_a_virtual_environment(tmp_path):
+def test_server_process_bypasses_the_launcher_of_a_virtual_environment(tmp_path, monkeypatch):
+    monkeypatch.delattr("_winapi.CopyFile2")  # Wine 8 lacks it, and shutil can do without.
     venv.create(tmp_path / "venv")
     (tmp_path / "venv/Lib/site-packages/outer.pth").write_text(sysconfig.get_path("purelib"))
     run_python("-c", SERVER_PID, python=tmp_path / "venv/Scripts/python.exe")
