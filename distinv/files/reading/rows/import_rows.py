@@ -19,6 +19,7 @@ from distinv.api import calls
 from distinv.api.arguments import all_happened, time_us_of, with_defaults
 from distinv.errors import InvalidQuantity, InvalidRequest
 from distinv.files.formats.cell_formats import exact, is_blank
+from distinv.files.formats.export_columns import COLUMNS, DETAIL_COLUMNS
 from distinv.files.formats.marked_cells import DETAILS
 from distinv.files.questions import UnclearQuantity, answer
 from distinv.files.reading.rows.columns import Wanted
@@ -562,20 +563,8 @@ class FileKind:
         return UnclearQuantity.of(Question("negative_stock", "", text, tuple(answers)))
 
 
-_ITEM = (
-    "name",
-    "unit",
-    "scale",
-    "attributes",
-    "discontinued",
-    "barcode",
-    "reorder_point",
-    "components",
-    "reorder_up_to",
-    "reorder_multiple",
-    "reorder_location",
-    "supplier",
-)
+_ITEM = tuple([column for column in COLUMNS["items"] + DETAIL_COLUMNS if column != "sku"])
+"""A list of items may have every column of their export."""
 _CHANGE = ("location", "unit", *_ABOUT, "occurred_at")
 _SALE = ("location", "unit", "reason", "note", "occurred_at", "date")
 ORDER_DETAILS = ("status", "cancelled", "returned_quantity", "cancelled_quantity", "sale_reference")
