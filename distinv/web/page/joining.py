@@ -1,7 +1,6 @@
 """The choice of a stocktake, so that everybody at a location counts in the same one."""
 
 from collections.abc import Collection
-from datetime import timedelta
 from typing import Any
 
 from distinv import calls
@@ -9,17 +8,14 @@ from distinv.api.backend import backend_of
 from distinv.api.history.counts import latest_counts
 from distinv.api.history.line_parts import BOOKED
 from distinv.api.history.stocktake_copies import StocktakeCopy
-from distinv.inventory.protocol.rules import LIMITS
-from distinv.model import datetime_of
+from distinv.inventory.protocol.rules import ABANDONED_AFTER_US, LIMITS
 from distinv.web.page.language import FormError
 from distinv.web.page.visit import READ_TIMEOUT_S, Visit
-
-_ABANDONED_AFTER = timedelta(hours=24)
 
 
 def is_old(visit: Visit, entered_us: int) -> bool:
     """Return whether an entry is so old that somebody may have stopped counting halfway."""
-    return visit.now() - datetime_of(entered_us) >= _ABANDONED_AFTER
+    return visit.clock.now_us() - entered_us >= ABANDONED_AFTER_US
 
 
 async def _open_at(visit: Visit, location: str) -> list[int]:

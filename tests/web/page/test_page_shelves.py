@@ -11,6 +11,7 @@ from support.web.tab import Tab
 
 from distinv.api.history.stocktake_copies import StocktakeCopy
 from distinv.api.stock_copy import RECENT_ROWS
+from distinv.config import SECOND
 from distinv.testing import jumping_clock
 from distinv.web.page import joining
 
@@ -215,7 +216,7 @@ async def test_list_reads_the_history_only_of_the_stocktake_to_continue(shop, ta
 
 async def test_abandoned_stocktake_lists_old_lines_first_or_is_discarded(shop, tabs, monkeypatch):
     tab, _ = tabs
-    monkeypatch.setattr(joining, "_ABANDONED_AFTER", timedelta(seconds=10))
+    monkeypatch.setattr(joining, "ABANDONED_AFTER_US", 10 * SECOND)
     await send(tab, "scan", code="MUG")
     await anyio.sleep(11)  # This is virtual time.
     await send(tab, "scan", code="FLOUR", total="1")
