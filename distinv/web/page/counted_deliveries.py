@@ -4,7 +4,7 @@ Such a count has booked the goods as a surplus, so receiving them now would add 
 `templates/counted_deliveries.html` asks whether it included them.
 """
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from datetime import datetime, timedelta
 from functools import partial
 
@@ -15,7 +15,7 @@ from distinv.api.backend import Backend, backend_of
 from distinv.api.history.counts import LatestCount, latest_counts
 from distinv.api.history.names import is_count
 from distinv.files.booking.documents.records import outstanding_of
-from distinv.model import Count, Incoming, datetime_of
+from distinv.model import Count, Incoming, LedgerEntry, datetime_of
 from distinv.web.page.visit import Visit
 
 ANSWER_FIELD = "counted"
@@ -72,10 +72,7 @@ async def records_of_surplus(visit: Visit, count: Count) -> list[str]:
 async def _time_of_surplus(
     backend: Backend, latest: LatestCount, since: datetime
 ) -> datetime | None:
-    """Return when a level's surplus was found, unless later bookings have taken all of it back.
-
-    The latest count is not enough, because a recount confirms a surplus without a variance.
-    """
+    """Return when an applied count or an open stocktake found a level's surplus."""
     listing = partial(
         query_builders.ledger, sku=latest.sku, location=latest.location, newest_first=True
     )
@@ -84,17 +81,24 @@ async def _time_of_surplus(
         if entry.at < since:
             break
         entries.append(entry)
-    surplus = 0
-    found_at = None
-    for entry in reversed(entries):
-        counted_at = entry.counted_at or entry.at
-        if not surplus and not (is_count(entry) and counted_at > since):
-            continue
-        if not surplus:
-            found_at = counted_at
-        # An undone count lowers this figure, and so does a delivery that the count included.
-        surplus = max(0, surplus + entry.breakdown.get("counted", 0))
-    if surplus:
+    if found_at := _time_of_booked_surplus(reversed(entries), since):
         return found_at
     is_open_surplus = not latest.applied_seq and (latest.known_variance or 0) > 0
     return datetime_of(latest.time_us) if is_open_surplus else None
+
+
+def _time_of_booked_surplus(entries: Iterable[LedgerEntry], since: datetime) -> datetime | None:
+    """Return when a surplus was found, unless later entries have taken all of it back.
+
+    The latest count is not enough, because a recount confirms a surplus without a variance.
+    """
+    surplus = 0
+    found_at = None
+    for entry in entries:
+        if not surplus:
+            found_at = entry.counted_at or entry.at
+            if not is_count(entry) or found_at <= since:
+                continue
+        # An undone count lowers this figure, and so does a delivery that the count included.
+        surplus = max(0, surplus + entry.breakdown.get("counted", 0))
+    return found_at if surplus else None
