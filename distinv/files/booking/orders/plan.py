@@ -133,8 +133,11 @@ class Planner:
     def shortcut(self, order: FileOrder) -> OrderPlan | None:
         """Quickly plan a plain sale that is new, or is booked or reserved exactly as listed.
 
-        Most orders are of these two kinds. Return None for any other, which needs `plan`.
+        Most orders are such sales, or were cancelled before any sale. Return None for any other,
+        which needs `plan`.
         """
+        if self._is_cancelled_unsold(order):
+            return OrderPlan.ignoring(order, UNSOLD)
         if not order.is_plain_sale:
             return None
         ledger = self._ledger
@@ -157,6 +160,14 @@ class Planner:
         if self._archive.is_unknown(order):
             return None
         return self._reserver.shortcut(order)
+
+    def _is_cancelled_unsold(self, order: FileOrder) -> bool:
+        """Return whether all lines are cancelled, and their goods cannot have left or waited."""
+        if order.rows.keys() != {"cancelled"}:
+            return False
+        if self._ledger.has(order.reference) or self._ledger.respellings(order.reference):
+            return False
+        return not self._archive.is_unknown(order) and not self._came_back.rows_to_sell(order)
 
     def plan(self, order: FileOrder, balances: dict[str, OrderBalance]) -> OrderPlan:
         """Plan an order, unless it needs an answer or is to be left out.
