@@ -76,6 +76,8 @@ def _by_known_headings(sources: Mapping[str, Rows], blank: GuessedTable) -> Gues
             except InvalidRequest as error:
                 errors_by_width.setdefault(_width(row), _with_line_number(error, row.line))
                 continue
+            if columns.missing and "sku" not in columns.cells:
+                continue  # Most rows are data, and making a table of each is slow.
             table = evolve(blank, source=source, columns=columns, heading_line=row.line)
             if not is_unsplit(table, sources):
                 candidates.append(_Candidate(name, table))
