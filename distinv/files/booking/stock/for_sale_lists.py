@@ -57,12 +57,14 @@ class SubtractedOrders:
         self._shop = options.order_prefix.removesuffix("/") if is_named else None
         """The source whose list this is, or None if the user has not said."""
         self._orders: defaultdict[LevelKey, list[WaitingOrder]] = defaultdict(list)
+        self._has_named_shops = False
 
     async def load(self, backend: Backend) -> None:
         if self._for_sale is None or backend.is_partitioned:  # No order waits on partitions.
             return
         for order in await waiting_orders(backend):
             if self._is_subtracted(order.memo):
+                self._has_named_shops |= bool(order.memo.shop)
                 for level in order.units:
                     self._orders[level].append(order)
 
@@ -103,7 +105,7 @@ class SubtractedOrders:
 
     def ask_about_shop(self, rows: Iterable[ImportRow]) -> None:
         """Raise AnswerNeeded if some of the orders may be those of another shop."""
-        if self._shop is not None or not self._orders:
+        if self._shop is not None or not self._has_named_shops:
             return
         shops = {order.memo.shop for row in rows for order in self._missing_from(row)}
         named = sorted(shops - {""})
@@ -122,11 +124,16 @@ class SubtractedOrders:
 
     def units_missing_from(self, row: ImportRow) -> int:
         """Return the waiting units that had been ordered by the time of a figure."""
-        return sum(order.units[key_of(row)] for order in self._missing_from(row))
+        level = key_of(row)
+        if level not in self._orders:
+            return 0
+        return sum(order.units[level] for order in self._missing_from(row))
 
     def _missing_from(self, row: ImportRow) -> list[WaitingOrder]:
+        orders = self._orders.get(key_of(row))
+        if not orders:
+            return []
         listed_us = row.about.occurred_at_us or OPEN
-        orders = self._orders.get(key_of(row), ())
         return [order for order in orders if order.memo.ordered_us <= listed_us]
 
     async def record_as_seen(self, backend: Backend, rows: Iterable[ImportRow]) -> None:
