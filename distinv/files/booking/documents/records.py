@@ -1,10 +1,10 @@
 """Read purchase orders and shipments, and compare them with the rows of a delivery."""
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence, Set
 from contextlib import suppress
 from functools import partial
-from typing import Literal, Unpack
+from typing import Any, Unpack
 
 from attrs import evolve
 
@@ -12,14 +12,16 @@ from distinv.api import paging, query_builders
 from distinv.api.backend import Backend
 from distinv.api.history.latest import latest_entries
 from distinv.api.history.reading import read_command
-from distinv.api.query_builders import ReadOptions
+from distinv.api.query_builders import PreparedQuery, ReadOptions
+from distinv.api.values import incoming_of
 from distinv.errors import InvalidRequest, UnknownIncoming, VersionMismatch
 from distinv.files.booking.documents.rules import RECENT_US
 from distinv.files.booking.history.booked_rows import entries_of, rows_in
 from distinv.files.booking.history.marks import UNNUMBERED
 from distinv.files.reading.rows.import_rows import ImportRow
 from distinv.files.reading.rows.spans import DAY_US
-from distinv.model import Incoming, IncomingLine, LedgerEntry
+from distinv.inventory.protocol.queries import IncomingPage
+from distinv.model import Incoming, IncomingLine, LedgerEntry, Page
 
 _LATELY_US = 7 * DAY_US
 """Time for which the note of a delivery may still be imported after its goods were scanned."""
@@ -40,10 +42,22 @@ async def record_named(
     return None
 
 
-async def list_records(
-    backend: Backend, state: Literal["open"] | None, sku: str | None = None
-) -> list[Incoming]:
-    listing = partial(query_builders.list_incoming, state, sku=sku)
+async def records_with(backend: Backend, skus: Set[str], *, is_open: bool) -> list[Incoming]:
+    """Return the open, or else the finished, records that have any of these items."""
+
+    def read(page: IncomingPage) -> Page[Incoming]:
+        # Making an `Incoming` of a row costs more than reading it.
+        rows = [
+            row for row in page.rows if row.is_open == is_open and not skus.isdisjoint(row.lines)
+        ]
+        return Page(tuple([incoming_of(row, page.seq) for row in rows]), page.next, page.seq)
+
+    def listing(**position: Any) -> PreparedQuery[Page[Incoming]]:
+        # Even a list for one item makes the servers read every record.
+        only_sku = min(skus) if len(skus) == 1 else None
+        query = query_builders.list_incoming("open" if is_open else None, sku=only_sku, **position)
+        return PreparedQuery(query.query, read, query.options)
+
     return [record async for record in paging.rows(backend, listing)]
 
 
@@ -66,14 +80,14 @@ async def last_delivery_of(backend: Backend, record: Incoming) -> list[LedgerEnt
 
 
 async def finished_by_hand(
-    backend: Backend, records: Iterable[Incoming], note: Sequence[ImportRow]
+    backend: Backend, finished: Iterable[Incoming], note: Sequence[ImportRow]
 ) -> Incoming | None:
     """Return a lately finished record whose last delivery, or all deliveries, equal the note."""
     units = units_of(note)
-    for record in sorted(records, key=lambda record: -record.version):
+    for record in sorted(finished, key=lambda record: -record.version):
         received = Counter({line.sku: line.received for line in record.lines})
         is_elsewhere = any(row.has_location and row.location != record.location for row in note)
-        if record.state == "open" or is_elsewhere or not units <= received:
+        if is_elsewhere or not units <= received:
             continue
         finishing = await read_command(backend, record.version)
         if finishing is None or finishing.time_us < backend.clock_us() - _LATELY_US:
@@ -137,7 +151,7 @@ def after_receiving(record: Incoming, units: Mapping[str, int]) -> Incoming:
     for line in *record.lines, *unordered:
         received = max(0, line.received + units.get(line.sku, 0))
         outstanding = 0 if record.state == "closed" else max(0, line.expected - received)
-        lines.append(evolve(line, received=received, outstanding=outstanding))
+        lines.append(IncomingLine(line.sku, line.expected, received, outstanding))
     if record.state != "closed":
         is_open = any(line.outstanding for line in lines)
         record = evolve(record, state="open" if is_open else "received")
