@@ -6,6 +6,7 @@ These commands need no keys, because a rerun finds each order as the file states
 from collections import defaultdict
 from collections.abc import Sequence
 from datetime import date
+from typing import NamedTuple
 
 from distinv._util.messages import Message
 from distinv.api import calls
@@ -20,6 +21,18 @@ from distinv.files.questions import answer, asking
 from distinv.files.reading.layouts.order_signs import number_in_titles
 from distinv.files.reading.rows.import_rows import ImportRow
 from distinv.model import Incoming, Question, Receipt, datetime_of
+
+
+class _Terms(NamedTuple):
+    """The details of an order besides its lines. Each is None if the file does not state it."""
+
+    location: str | None
+    supplier: str | None
+    due: date | None
+
+    def agree_with(self, order: Incoming) -> bool:
+        recorded = _Terms(order.location, order.supplier, order.due)
+        return all(not new or new == old for new, old in zip(self, recorded, strict=True))
 
 
 class PurchaseImport(BatchImport):
@@ -58,35 +71,36 @@ class PurchaseImport(BatchImport):
         if old and old.source:
             text = Message("{name!r} is a shipment; give the order another number", name=name)
             raise InvalidRequest(text)
+        terms = self._terms_of(name, rows)
+        units = dict(units_of(rows))
+        if old is not None:
+            choice = (self._table.options.documents or {}).get(name)
+            ordered = {line.sku: line.expected for line in old.lines if line.expected}
+            if choice == "book":  # The order keeps the items that the file lacks.
+                units = ordered | units
+            is_recorded = units == ordered and terms.agree_with(old)
+            if is_recorded or choice == "skip":
+                self.tally.accept({row.line for row in rows}, replayed=True)
+                return
+            if choice is None:
+                self._questions.append(_change_question(name))
+        call = calls.expect(units, reference=name, update=bool(old), **terms._asdict())
+        self._calls.append((call, rows))
+        note = Message("the lines belong to the purchase order {name!r}", name=name)
+        if terms.due:
+            note = Message("{order}, which is due on {day}", order=note, day=f"{terms.due:%F}")
+        self._table.notes.append(note)
+
+    def _terms_of(self, name: str, rows: Sequence[ImportRow]) -> _Terms:
         locations = {row.location for row in rows if row.has_location}
         suppliers = {row.supplier for row in rows if row.supplier}
         if len(locations) > 1 or len(suppliers) > 1:
             text = Message("the order {name!r} must have one location and one supplier", name=name)
             raise InvalidRequest(text)
-        location = min(locations, default=None)
-        supplier = min(suppliers, default=None)
-        due = min([self._day_of(row.due) for row in rows if row.due], default=None)
-        units = dict(units_of(rows))
-        if old is not None:
-            choice = (self._table.options.documents or {}).get(name)
-            ordered = {line.sku: line.expected for line in old.lines if line.expected}
-            if choice == "book":
-                units = ordered | units
-            terms = location or old.location, supplier or old.supplier, due or old.due
-            is_same = units == ordered and terms == (old.location, old.supplier, old.due)
-            if is_same or choice == "skip":
-                self.tally.accept({row.line for row in rows}, replayed=True)
-                return
-            if choice is None:
-                self._questions.append(_change_question(name))
-        call = calls.expect(
-            units, reference=name, location=location, supplier=supplier, due=due, update=bool(old)
+        days = [self._day_of(row.due) for row in rows if row.due]
+        return _Terms(
+            min(locations, default=None), min(suppliers, default=None), min(days, default=None)
         )
-        self._calls.append((call, rows))
-        note = Message("the lines belong to the purchase order {name!r}", name=name)
-        if due:
-            note = Message("{order}, which is due on {day}", order=note, day=f"{due:%F}")
-        self._table.notes.append(note)
 
     def _day_of(self, written: str) -> date:
         time = read_time(written, month_first=self._is_month_first)

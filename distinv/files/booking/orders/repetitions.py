@@ -72,22 +72,24 @@ class Repetitions:
         choice = self.first_pass.table.options.kit_parts
         repeated: set[ImportRow] = set()
         for role, rows in order.rows.items():
+            # The ledger names a kit only if it was an ordinary item when it was booked.
+            kit_rows = [row for row in rows if row.sku in kits and row.sku not in booked]
             # The parts of a kit that is sold or returned can have another status than the kit.
             listed = order.of(*ORDERED) if role in ("sold", "returned") else rows
-            lines = {(row.sku, row.quantity) for row in listed}
-            left = by_sku(units_of(listed))
-            # The ledger names a kit only if it was an ordinary item when it was booked.
-            for row in [row for row in rows if row.sku in kits and row.sku not in booked]:
+            unclaimed = by_sku(units_of(listed))
+            for row in kit_rows:
                 parts = Counter({sku: units * row.quantity for sku, units in kits[row.sku]})
-                is_match = all(
-                    (sku, parts[sku]) in lines or parts[sku] == left[sku] for sku in parts
-                )
                 is_unsold = role == "cancelled" and not self.verdicts[row.line].is_shipped
-                if choice is None and is_match and not is_unsold:
+                if choice is None and not is_unsold and _has_exactly(listed, parts):
                     self.first_pass.ask(order.reference, [row.line], _kit_question(order, row.sku))
-                elif choice == "repeat" and parts <= left:
+                elif choice == "repeat" and parts <= unclaimed:
                     repeated.add(row)
-                    left -= parts
+                    unclaimed -= parts
+        self._drop_kits(repeated, kits)
+
+    def _drop_kits(self, repeated: set[ImportRow], kits: Kits) -> None:
+        """Remove the rows of kits, but keep the returns that their parts do not report."""
+        order = self.order
         returned = [row for row in order.of("returned") if row in repeated]
         order.drop(repeated)
         # A kit's own line, which has the time of its sale, may be all that reports its return.
@@ -210,6 +212,15 @@ class Repetitions:
             if is_unclear:
                 unclear.append(row)
         return unclear
+
+
+def _has_exactly(rows: Sequence[ImportRow], parts: Counter[str]) -> bool:
+    """Return whether the rows have the units of each part, in one row or as their sum."""
+    for sku, units in parts.items():
+        quantities = [row.quantity for row in rows if row.sku == sku]
+        if units not in quantities and units != sum(quantities):
+            return False
+    return True
 
 
 def _covers_locations(listing: _Listing, others: Sequence[_Listing]) -> bool:
