@@ -9,13 +9,20 @@ from typing import NamedTuple
 
 from distinv._util.messages import Message
 from distinv.config import SECOND
-from distinv.files.booking.documents.document import BookedDocument, Document, added_up
+from distinv.files.booking.documents.document import (
+    BookedDocument,
+    Document,
+    Slot,
+    Totals,
+    total_of,
+)
 from distinv.files.booking.documents.plan import Plan, Shelf
 from distinv.files.booking.documents.rules import (
     REPEATED_FILE,
     Rules,
     repeats_half,
     replacing_label,
+    skip_or_book,
 )
 from distinv.files.questions import answer, asking
 from distinv.model import Question
@@ -79,7 +86,7 @@ class _Keys(NamedTuple):
 
 
 def _may_correct(file: ComparedFile, booked: Sequence[BookedDocument], rules: Rules) -> bool:
-    """Compare the file with the documents of one import."""
+    """Return whether the file differs from one import in at most one of number, day and rows."""
     documents = [*file.documents, *file.emptied]
     numbers = _Keys({new.number for new in documents} - {""}, {old.number for old in booked} - {""})
     days = _Keys({new.day for new in documents} - {""}, {old.day for old in booked} - {""})
@@ -88,22 +95,31 @@ def _may_correct(file: ComparedFile, booked: Sequence[BookedDocument], rules: Ru
     is_of_order = rules.numbers == "orders" or rules.has_order_dates  # It can arrive in parts.
     shares_key = (numbers.are_shared or days.are_shared) and not is_of_order
     latest = booked[-1].latest
-    if not shares_key and latest.booked_us < rules.now_us - FRESH_US:
+    is_fresh = latest.booked_us >= rules.now_us - FRESH_US
+    if not shares_key and not is_fresh:
         return False
-    totals = added_up(change for new in documents for change in new.totals.items())
-    booked_totals = added_up(change for old in booked for change in old.totals.items())
-    slots = {slot for new in documents for slot, _ in new.rows}
+    totals = total_of(documents)
+    booked_totals = total_of(booked)
+    slots = {slot for new in documents for slot in new.slots}
     if len(booked) > 1 and not booked_totals.keys() <= slots:
         return False  # The file may be about only one of the import's documents.
-    if numbers.differ or days.differ:
-        keeps_rows = repeats_half(totals.items(), booked_totals)
-        return keeps_rows and repeats_half(booked_totals.items(), totals)
-    if 2 * len(slots & booked_totals.keys()) >= len(slots | booked_totals.keys()):
+    if numbers.differ or days.differ:  # The correction of a key leaves most rows as they were.
+        return _are_half_equal(totals, booked_totals)
+    if _share_half(slots, booked_totals.keys()):  # Only quantities or a few rows were corrected.
         return True
     # The items differ, so only their SKUs may have been corrected.
     has_same_quantities = list(totals.values()) == list(booked_totals.values())
     has_same_keys = numbers.new == numbers.old and days.new == days.old
-    return has_same_quantities and has_same_keys and latest.mark.document.file.name == file.name
+    has_same_name = latest.mark.document.file.name == file.name
+    return has_same_quantities and has_same_keys and has_same_name
+
+
+def _are_half_equal(totals: Totals, others: Totals) -> bool:
+    return repeats_half(totals.items(), others) and repeats_half(others.items(), totals)
+
+
+def _share_half(slots: Set[Slot], others: Set[Slot]) -> bool:
+    return 2 * len(slots & others) >= len(slots | others)
 
 
 def _question(similar: Sequence[BookedDocument], *, may_undo: bool) -> Question:
@@ -114,14 +130,10 @@ def _question(similar: Sequence[BookedDocument], *, may_undo: bool) -> Question:
         import_id=first.origin,
         day=f"{first.latest.entry.at.astimezone():%F %R}",
     )
-    booked = Message("skip them, because they are already booked")
-    answers = [answer(booked, documents={_WHOLE_FILE: "skip"})]
     if may_undo:
-        answers += [answer(replacing_label(old), replaces=old.origin) for old in similar]
-    else:
-        text = Message(
-            "{problem}. If so, skip it, and have the difference booked as adjustments", problem=text
-        )
-    further = Message("book them, because they are further goods")
-    answers.append(answer(further, documents={_WHOLE_FILE: "book"}))
-    return Question(REPEATED_FILE, _WHOLE_FILE, text, tuple(answers))
+        replacing = [answer(replacing_label(old), replaces=old.origin) for old in similar]
+        return skip_or_book(REPEATED_FILE, _WHOLE_FILE, text, replacing)
+    text = Message(
+        "{problem}. If so, skip it, and have the difference booked as adjustments", problem=text
+    )
+    return skip_or_book(REPEATED_FILE, _WHOLE_FILE, text)

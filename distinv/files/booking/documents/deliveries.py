@@ -4,7 +4,8 @@ from collections import Counter
 from collections.abc import Awaitable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from math import ceil
-from typing import Any
+
+from attrs import Factory, define
 
 from distinv._util.messages import Message
 from distinv.api.arguments import time_us_of
@@ -21,7 +22,13 @@ from distinv.files.booking.documents.attempts import (
 from distinv.files.booking.documents.corrected import FRESH_US, ComparedFile, ask_if_corrected
 from distinv.files.booking.documents.document import Moment, earliest_us, moment_of
 from distinv.files.booking.documents.plan import Plan, Shelf, split
-from distinv.files.booking.documents.rules import RECENT_US, REPEATED_FILE, Numbers, Rules
+from distinv.files.booking.documents.rules import (
+    RECENT_US,
+    REPEATED_FILE,
+    Numbers,
+    Rules,
+    skip_or_book,
+)
 from distinv.files.booking.documents.screening import Screen
 from distinv.files.booking.history.booked_rows import (
     BookedRow,
@@ -33,17 +40,30 @@ from distinv.files.booking.history.marks import UNNUMBERED, imported_kind, read_
 from distinv.files.booking.report.rejected_lines import import_completed_by
 from distinv.files.booking.stock.preview import sum_by_level
 from distinv.files.formats.date_spellings import read_time
-from distinv.files.questions import answer, asking
+from distinv.files.questions import asking
 from distinv.files.reading.rows.import_rows import ImportRow
 from distinv.files.reading.rows.table import Table
 from distinv.files.words import scope_of, words_for
 from distinv.inventory.protocol.kits import Kits
 from distinv.inventory.protocol.level_key import LevelKey
-from distinv.model import LedgerEntry, Question, Receipt, datetime_of
+from distinv.model import LedgerEntry, Receipt, datetime_of
 
 _SAMPLED_ITEMS = 4
 _SAMPLED_ENTRIES = 100
 """Numbered notes, and those of release 1.1, are looked for among these entries of a few items."""
+
+
+@define(kw_only=True)
+class _Leads:
+    """The places in the ledger that may have a file's documents."""
+
+    numbers: set[str]
+    since_us: int
+    """The start of the search for unnumbered notes."""
+    seqs: set[int] = Factory(set)
+    """The batches of release 1.1, which gave unnumbered rows no reference."""
+    fresh: dict[int, int] = Factory(dict)
+    """The time of each batch, by seq, in which the file may correct a note of another number."""
 
 
 class Deliveries:
@@ -69,7 +89,8 @@ class Deliveries:
         zeros = split(self._with_keys(zero_rows, reference))
         self._emptied = [new for new in zeros if (new.number, new.day) not in keys]
         """The documents whose quantities are all 0. They book nothing, but may be corrections."""
-        levels = [level for new in self._documents + self._emptied for (level, _), _ in new.rows]
+        self._all_documents = self._documents + self._emptied
+        levels = [level for new in self._all_documents for (level, _), _ in new.rows]
         self._skus = list({sku: None for sku, _ in levels})
         self._locations = {location for _, location in levels}
         self.replaced: Sequence[BookedRow] = ()
@@ -210,7 +231,7 @@ class Deliveries:
                     "the rows of {name!r} may have been booked in the archived history",
                     name=new.name,
                 )
-                questions.append(_skip_or_book(new.name, text))
+                questions.append(skip_or_book(REPEATED_FILE, new.name, text))
         if questions:
             raise asking(*questions)
 
@@ -242,53 +263,61 @@ class Deliveries:
             import_id=last.import_id,
             day=f"{datetime_of(last.begun_us).astimezone():%F}",
         )
-        raise asking(_skip_or_book("file", text))
+        raise asking(skip_or_book(REPEATED_FILE, "file", text))
 
     async def _load(self, samples: Iterable[LedgerEntry], attempts: Iterable[Attempt]) -> None:
+        """Fill `booked` with the rows that the file may repeat or correct."""
         backend = self._backend
-        documents = self._documents + self._emptied
-        numbers = dict.fromkeys(new.number for new in documents if new.number)
-        unnumbered = [new for new in documents if not new.number]
-        since_us = min(self._now_us - RECENT_US, earliest_us(unnumbered) or self._now_us)
-        fresh_us = self._now_us - FRESH_US
-        versions = {new.version for new in unnumbered}
-        searches: dict[object, dict[str, Any]] = {each: {"reference": each} for each in numbers}
-        fresh_seqs = set()
-        for entry in samples:
-            mark = read_mark(entry.note or "")
-            if mark.document.version in versions:
-                since_us = min(since_us, time_us_of(entry.at))
-            if not mark.import_id or time_us_of(entry.at) < since_us:
-                continue
-            if not entry.reference:  # Release 1.1 gave unnumbered rows no reference.
-                searches[entry.seq] = {"since": entry.seq, "until": entry.seq}
-            elif unnumbered and entry.reference != UNNUMBERED:  # A note may have lost its number.
-                searches[entry.reference] = {"reference": entry.reference}
-            is_searched = entry.reference in searches or entry.reference == UNNUMBERED
-            has_other_notes = not is_searched or mark.document.file.documents != 1
-            if has_other_notes and time_us_of(entry.at) >= fresh_us:
-                fresh_seqs.add(entry.seq)
-        entries = await entries_of(backend, searches.values())
-        origins = [read_mark(entry.note or "").document.origin for entry in entries]
-        screen = Screen(
-            kind=self._table.kind,
-            documents=documents,
-            locations=self._locations,
-            kits=self._kits,
-            fresh_us=fresh_us,
-            import_ids={self._part_of, *origins, *[each.import_id for each in attempts]},
-        )
+        leads = self._leads_in(samples)
+        by_seq = [{"since": seq, "until": seq} for seq in sorted(leads.seqs)]
+        entries = await entries_of(backend, [*_by_reference(leads.numbers), *by_seq])
+        screen = self._screen_for(entries, attempts)
         if not backend.is_partitioned:  # Each partition has its own seqs.
-            others = await screen.numbers_in(backend, sorted(fresh_seqs), entries)
-            filters = [{"reference": each} for each in others if each not in searches]
-            entries += await entries_of(backend, filters)
-        recent: list[BriefEntry] = []
+            numbers = await screen.numbers_in(backend, leads.fresh, entries)
+            entries += await entries_of(backend, _by_reference(numbers - leads.numbers))
+        unnumbered: list[BriefEntry] = []
         for cluster in dict.fromkeys(map(backend.cluster_of, self._skus)):
-            recent += await brief_entries_since(cluster, since_us, reference=UNNUMBERED)
-        entries += await screen.entries_in(backend, recent)
+            unnumbered += await brief_entries_since(cluster, leads.since_us, reference=UNNUMBERED)
+        entries += await screen.entries_in(backend, unnumbered)
         rows = with_parts(await rows_in(backend, list(dict.fromkeys(entries))), self._kits)
         source = self._table.options.source_name
         self.booked = [row for row in rows if row.mark.document.source == source]
+
+    def _leads_in(self, samples: Iterable[LedgerEntry]) -> _Leads:
+        """Work out from the file and the sampled entries where to search the ledger."""
+        unnumbered = [new for new in self._all_documents if not new.number]
+        versions = {new.version for new in unnumbered}
+        leads = _Leads(
+            numbers={new.number for new in self._all_documents if new.number},
+            since_us=min(self._now_us - RECENT_US, earliest_us(unnumbered) or self._now_us),
+        )
+        for entry in samples:
+            mark = read_mark(entry.note or "")
+            booked_us = time_us_of(entry.at)
+            if mark.document.version in versions:  # An equal note counts at any age.
+                leads.since_us = min(leads.since_us, booked_us)
+            if not mark.import_id or booked_us < leads.since_us:
+                continue
+            if not entry.reference:
+                leads.seqs.add(entry.seq)
+            elif unnumbered and entry.reference != UNNUMBERED:  # A note may have lost its number.
+                leads.numbers.add(entry.reference)
+            is_searched = entry.reference in leads.numbers or entry.reference == UNNUMBERED
+            has_other_notes = not is_searched or mark.document.file.documents != 1
+            if has_other_notes and booked_us >= self._now_us - FRESH_US:
+                leads.fresh[entry.seq] = booked_us
+        return leads
+
+    def _screen_for(self, found: Iterable[LedgerEntry], attempts: Iterable[Attempt]) -> Screen:
+        origins = [read_mark(entry.note or "").document.origin for entry in found]
+        return Screen(
+            kind=self._table.kind,
+            documents=self._all_documents,
+            locations=self._locations,
+            kits=self._kits,
+            fresh_us=self._now_us - FRESH_US,
+            import_ids={self._part_of, *origins, *[attempt.import_id for attempt in attempts]},
+        )
 
     async def _samples(self) -> list[LedgerEntry]:
         """Return the latest entries of this kind for a few of the file's items."""
@@ -382,13 +411,8 @@ class Deliveries:
         return self._may_correct and has_right and not self._backend.is_partitioned
 
 
-def _skip_or_book(name: str, text: str) -> Question:
-    """Ask about a document whose booked rows are unknown, so that it cannot replace them."""
-    answers = (
-        answer(Message("skip them, because they are already booked"), documents={name: "skip"}),
-        answer(Message("book them, because they are further goods"), documents={name: "book"}),
-    )
-    return Question(REPEATED_FILE, name, text, answers)
+def _by_reference(numbers: Iterable[str]) -> list[dict[str, str]]:
+    return [{"reference": number} for number in sorted(numbers)]
 
 
 def _has_changes(rows: Iterable[ImportRow], changes: Mapping[LevelKey, int]) -> bool:

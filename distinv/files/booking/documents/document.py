@@ -77,6 +77,10 @@ def added_up(changes: Iterable[tuple[Slot, int]]) -> dict[Slot, int]:
     return {slot: units for slot, units in totals.items() if units}
 
 
+def total_of(documents: Iterable[Document | BookedDocument]) -> dict[Slot, int]:
+    return added_up(change for document in documents for change in document.totals.items())
+
+
 def contains(larger: Totals, smaller: Totals) -> bool:
     """Return whether each total of `smaller` is in `larger` too, or has grown there."""
     return all(larger.get(slot, 0) / units >= 1 for slot, units in smaller.items())

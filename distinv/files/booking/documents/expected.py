@@ -20,6 +20,7 @@ from distinv.files.booking.documents import records
 from distinv.files.booking.documents.attempts import sent_batches
 from distinv.files.booking.documents.plan import Plan
 from distinv.files.booking.documents.records import after_receiving, surplus_of, units_of
+from distinv.files.booking.documents.rules import ALREADY_BOOKED, skip_or_book
 from distinv.files.booking.history.booked_rows import BookedRow, entries_of, rows_in
 from distinv.files.booking.history.marks import UNNUMBERED
 from distinv.files.booking.report.tally import Tally
@@ -33,7 +34,8 @@ from distinv.inventory.protocol.reasons import TRANSFER, meaning_of
 from distinv.model import MAIN, Incoming, Question
 
 _ENTERED = Message("whose goods were already entered")
-_SKIP = Message("skip them, because they are already booked")
+_INCOMING = "incoming"
+"""The kind of the questions about one record."""
 
 
 class _Note(NamedTuple):
@@ -284,12 +286,12 @@ class ExpectedGoods:
         if record := await records.finished_by_hand(self._backend, candidates, rows):
             name = record.reference
             text = Message("the same goods were already received by hand for {name!r}", name=name)
-            return _entered_question(name, text)
+            return skip_or_book(_INCOMING, name, text)
         if note.number != UNNUMBERED or any(row.has_location for row in rows):
             return None
         if name := await records.imported_elsewhere(self._backend, rows):
             text = Message("the same goods were already imported for {name!r}", name=name)
-            return _entered_question(name, text)
+            return skip_or_book(_INCOMING, name, text)
         return None
 
     async def _choose(self, notes: _Notes) -> None:
@@ -363,13 +365,13 @@ class ExpectedGoods:
         # For a new version of a booked note, "book" would book its earlier rows again.
         choice = "replace" if is_new_version else "book"
         answers = (
-            answer(_SKIP, documents={name: "skip"}),
+            answer(ALREADY_BOOKED, documents={name: "skip"}),
             answer(Message("book them against {name!r}", name=name), documents={name: choice}),
         )
         effect = Message("book the rows without a number")
         if name.isdigit() and (other := ignoring(self._table, "reference", text, effect)):
-            return Question("incoming", name, text, answers + other.answers)
-        return Question("incoming", name, text, answers)
+            return Question(_INCOMING, name, text, answers + other.answers)
+        return Question(_INCOMING, name, text, answers)
 
     def _reject_surplus(self, shipment: Incoming, note: list[ImportRow]) -> None:
         surplus = surplus_of(shipment, note)
@@ -399,12 +401,6 @@ def _records_by_number(rows: Iterable[BookedRow]) -> dict[str, set[str]]:
     for row in rows:
         names[row.entry.reference or UNNUMBERED].add(row.mark.document.against)
     return names
-
-
-def _entered_question(name: str, text: str) -> Question:
-    further = Message("book them, because they are further goods")
-    answers = answer(_SKIP, documents={name: "skip"}), answer(further, documents={name: "book"})
-    return Question("incoming", name, text, answers)
 
 
 def _record_question(offered: Sequence[Incoming]) -> Question:

@@ -12,8 +12,8 @@ from distinv.files.booking.documents.document import (
     Document,
     Slot,
     Totals,
-    added_up,
     contains,
+    total_of,
 )
 from distinv.files.questions import answer
 from distinv.import_options import ImportOptions
@@ -25,6 +25,8 @@ RECENT_US = 14 * 24 * 3_600 * SECOND
 """Time for which a document without a key may come again in another form."""
 TELLING_ROWS = 5
 """Equal reports of sales with this many rows are taken for a repeat."""
+ALREADY_BOOKED = Message("skip them, because they are already booked")
+_FURTHER_GOODS = Message("book them, because they are further goods")
 _IMPORTS_OFFERED = 4
 
 
@@ -55,6 +57,13 @@ def replacing_label(old: BookedDocument) -> Message:
     )
 
 
+def skip_or_book(kind: str, name: str, text: str, others: Sequence[Answer] = ()) -> Question:
+    """Ask whether some rows are already booked, or are further goods."""
+    skip = answer(ALREADY_BOOKED, documents={name: "skip"})
+    book = answer(_FURTHER_GOODS, documents={name: "book"})
+    return Question(kind, name, text, (skip, *others, book))
+
+
 def repeats_half(changes: Set[tuple[Slot, int]], booked: Totals) -> bool:
     """Return whether at least half of the booked totals are among a file's changes."""
     return 2 * len(booked.items() & changes) >= len(booked)
@@ -81,10 +90,7 @@ class Rules:
 
     def totals_of(self, earlier: Sequence[BookedDocument], new: Document) -> Totals:
         """Return the booked totals that the new document covers."""
-        if len(earlier) == 1:
-            totals = earlier[0].totals
-        else:
-            totals = added_up(change for old in earlier for change in old.totals.items())
+        totals = earlier[0].totals if len(earlier) == 1 else total_of(earlier)
         if not new.is_timed:
             return totals
         first, last = self.period
@@ -264,7 +270,7 @@ class Rules:
         def choosing(label: str, choice: str, **saved: str) -> Answer:
             return answer(label, documents={new.name: choice}, **saved)
 
-        answers = [choosing(Message("skip them, because they are already booked"), "skip")]
+        answers = [choosing(ALREADY_BOOKED, "skip")]
         different = [old for old in near if self.totals_of([old], new) != new.totals]
         if self.part_of:
             different = []  # Rejected lines are only a part, and so cannot replace a document.
@@ -278,7 +284,7 @@ class Rules:
         if len(different) > 1 and (new.number or new.day):
             label = Message("book the difference, because they replace all of these imports")
             answers.append(choosing(label, "replace"))
-        answers.append(choosing(Message("book them, because they are further goods"), "book"))
+        answers.append(choosing(_FURTHER_GOODS, "book"))
         if not self.is_sales or not different:
             return answers
         if len(near) == 1 and contains(new.totals, self.totals_of(near, new)):

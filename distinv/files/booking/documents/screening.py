@@ -5,16 +5,21 @@ their senders and building their documents would take longer than the rest of a 
 """
 
 from collections import defaultdict
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import cached_property, partial
 from itertools import groupby
 
 from attrs import frozen
 
 from distinv.api.backend import Backend
-from distinv.api.history.latest import BriefEntry, brief_entries_of, full_entries
+from distinv.api.history.latest import (
+    BriefEntry,
+    brief_entries_of,
+    brief_entries_since,
+    full_entries,
+)
 from distinv.api.history.names import UNDO_REFERENCE
-from distinv.files.booking.documents.document import Document, Totals, added_up
+from distinv.files.booking.documents.document import Document, Totals, added_up, total_of
 from distinv.files.booking.documents.rules import repeats_half
 from distinv.files.booking.history.booked_rows import undone_among
 from distinv.files.booking.history.marks import UNNUMBERED, imported_kind, read_mark
@@ -48,26 +53,35 @@ class Screen:
         return await backend.run_blocking(partial(_entries_of, rows, kept))
 
     async def numbers_in(
-        self, backend: Backend, seqs: Sequence[int], found: Sequence[LedgerEntry]
-    ) -> list[str]:
-        """Return the numbers of the notes in some fresh batches that the file may correct.
+        self, backend: Backend, times_us: Mapping[int, int], found: Sequence[LedgerEntry]
+    ) -> set[str]:
+        """Return the numbers of the notes that the file may correct, among batches by their seq.
 
         Their import has some of the entries that were `found`, or else half of its rows recur.
         """
+
+        async def read(backend: Backend, seqs: range) -> list[BriefEntry]:
+            if len(seqs) == 1:  # A seq is found faster than a time.
+                return await brief_entries_of(backend, seqs.start)
+            rows = await brief_entries_since(backend, times_us[seqs.start], until=seqs[-1])
+            return [row for row in rows if row.seq in seqs]
+
         by_import: defaultdict[str, list[BriefEntry]] = defaultdict(list)
-        for batch in await backend.run_each(brief_entries_of, seqs):
-            by_import[read_mark(batch[0].note).import_id if batch else ""] += batch
+        for rows in await backend.run_each(read, _ranges_of(times_us)):
+            for _, alike in groupby(rows, lambda row: row.seq):
+                batch = list(alike)
+                by_import[read_mark(batch[0].note).import_id] += batch
         known = {read_mark(entry.note or "").import_id for entry in found}
         numbers: set[str] = set()
         for import_id, rows in by_import.items():
             totals = self._totals_of(rows)
             if import_id in known or (totals and repeats_half(self._totals.items(), totals)):
                 numbers.update(row.reference for row in rows)
-        return sorted(numbers - {"", UNNUMBERED})
+        return numbers - {"", UNNUMBERED}
 
     @cached_property
     def _totals(self) -> Totals:
-        return added_up(change for new in self.documents for change in new.totals.items())
+        return total_of(self.documents)
 
     def _sort(self, rows: Sequence[BriefEntry]) -> tuple[set[str], set[str]]:
         """Return the ids of the imports that may matter, and of those with a level of the file."""
@@ -81,7 +95,7 @@ class Screen:
             replaced.add(mark.document.file.replaces)
             by_document[mark.import_id, mark.document.key] += alike
         changes = {change for new in self.documents for change in new.totals.items()}
-        slots = {slot for new in self.documents for slot, _ in new.rows}
+        slots = {slot for new in self.documents for slot in new.slots}
         quantities = sorted(self._totals.values())
         overlapping = set()
         days = {new.day for new in self.documents if new.day}
@@ -107,6 +121,16 @@ class Screen:
             for row in rows
             if imported_kind(row.kind, row.delta) == self.kind and row.location in self.locations
         )
+
+
+def _ranges_of(seqs: Iterable[int]) -> list[range]:
+    """Join consecutive seqs, since a query costs more than the rows of a small note."""
+    ranges: list[range] = []
+    for seq in sorted(seqs):
+        is_next = ranges and ranges[-1].stop == seq
+        start = ranges.pop().start if is_next else seq
+        ranges.append(range(start, seq + 1))
+    return ranges
 
 
 def _entries_of(rows: Sequence[BriefEntry], import_ids: Collection[str]) -> list[LedgerEntry]:
