@@ -8,6 +8,7 @@ import pytest
 
 from distinv import TRANSIT, AnswerNeeded, InvalidRequest, InventoryStore
 from distinv.api import query_builders
+from distinv.files.booking.documents import records
 from distinv.files.booking.jobs import batching
 
 
@@ -537,3 +538,15 @@ def test_export_of_reorder_rules_imports_again_unchanged(shop, tmp_path, name):
             assert rules(store) == before
             rice = store.get_item("RICE")
             assert (rice.name, rice.attributes) == ("Rice", {"supplier": "Mill"})
+
+
+def test_note_is_compared_only_with_the_records_of_its_items(shop, deliver, monkeypatch):
+    for number in range(5):
+        shop.expect({"TEA": 1}, reference=f"TEA-{number}")
+    shop.expect({"MUG": 5, "CUP": 5}, reference="PO-1")
+    compare = Mock(wraps=records.by_item)
+    monkeypatch.setattr(records, "by_item", compare)
+    deliver("DN-1,MUG,2", "DN-1,CUP,3", against="auto")
+    assert received(shop, "PO-1") == {"MUG": 2, "CUP": 3}
+    compared = {record.reference for call in compare.call_args_list for record in call.args[0]}
+    assert compared == {"PO-1"}

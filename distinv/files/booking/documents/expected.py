@@ -263,7 +263,7 @@ class ExpectedGoods:
     async def _without_entered(self, notes: _Notes) -> _Notes:
         """Ask about each note whose goods a record may already have received, or skip it."""
         skus = {rows[0].sku for rows in notes.values()}
-        having = records.by_item(await records.records_with(self._backend, skus, is_open=False))
+        having = records.by_item(await records.list_records(self._backend, None, skus))
         rest = {}
         questions = []
         for note, rows in notes.items():
@@ -297,7 +297,7 @@ class ExpectedGoods:
     async def _choose(self, notes: _Notes) -> None:
         """Ask for the record of notes that name none, or take the only one that fits."""
         skus = {row.sku for rows in notes.values() for row in rows}
-        self._keep(await records.records_with(self._backend, skus, is_open=True))
+        self._keep(await records.list_records(self._backend, "open", skus))
         expecting = {name: each for name, each in self.records.items() if each.state == "open"}
         if self._against != ANY_RECORD:
             if offered := records.candidates(list(expecting.values()), notes.values()):

@@ -1,30 +1,31 @@
 """Read purchase orders and shipments, and compare them with the rows of a delivery."""
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Mapping, Sequence, Set
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import Any, Unpack
+from typing import Literal, Unpack
 
 from attrs import evolve
 
-from distinv.api import paging, query_builders
+from distinv.api import query_builders
 from distinv.api.backend import Backend
 from distinv.api.history.latest import latest_entries
 from distinv.api.history.reading import read_command
-from distinv.api.query_builders import PreparedQuery, ReadOptions
-from distinv.api.values import incoming_of
+from distinv.api.many_lists import rows_of_each
+from distinv.api.query_builders import ReadOptions
 from distinv.errors import InvalidRequest, UnknownIncoming, VersionMismatch
 from distinv.files.booking.documents.rules import RECENT_US
 from distinv.files.booking.history.booked_rows import entries_of, rows_in
 from distinv.files.booking.history.marks import UNNUMBERED
 from distinv.files.reading.rows.import_rows import ImportRow
 from distinv.files.reading.rows.spans import DAY_US
-from distinv.inventory.protocol.queries import IncomingPage
-from distinv.model import Incoming, IncomingLine, LedgerEntry, Page
+from distinv.model import Incoming, IncomingLine, LedgerEntry
 
 _LATELY_US = 7 * DAY_US
 """Time for which the note of a delivery may still be imported after its goods were scanned."""
+_FEW_ITEMS = 20
+"""For more items, one list of all open records is faster than a list for each."""
 
 
 async def has_records(backend: Backend) -> bool:
@@ -42,23 +43,16 @@ async def record_named(
     return None
 
 
-async def records_with(backend: Backend, skus: Set[str], *, is_open: bool) -> list[Incoming]:
-    """Return the open, or else the finished, records that have any of these items."""
-
-    def read(page: IncomingPage) -> Page[Incoming]:
-        # Making an `Incoming` of a row costs more than reading it.
-        rows = [
-            row for row in page.rows if row.is_open == is_open and not skus.isdisjoint(row.lines)
-        ]
-        return Page(tuple([incoming_of(row, page.seq) for row in rows]), page.next, page.seq)
-
-    def listing(**position: Any) -> PreparedQuery[Page[Incoming]]:
-        # Even a list for one item makes the servers read every record.
-        only_sku = min(skus) if len(skus) == 1 else None
-        query = query_builders.list_incoming("open" if is_open else None, sku=only_sku, **position)
-        return PreparedQuery(query.query, read, query.options)
-
-    return [record async for record in paging.rows(backend, listing)]
+async def list_records(
+    backend: Backend, state: Literal["open"] | None, skus: Collection[str]
+) -> list[Incoming]:
+    """Return at least the records that have any of these items, sorted by reference."""
+    listings = [partial(query_builders.list_incoming, state, sku=sku) for sku in skus]
+    # Even a list for one item makes the servers read every record, but the open ones are in memory.
+    if len(skus) > (_FEW_ITEMS if state == "open" else 1):
+        listings = [partial(query_builders.list_incoming, state)]
+    found = {record.reference: record async for _, record in rows_of_each(backend, listings)}
+    return [found[reference] for reference in sorted(found)]
 
 
 def by_item(records: Iterable[Incoming]) -> defaultdict[str, list[Incoming]]:
@@ -80,10 +74,11 @@ async def last_delivery_of(backend: Backend, record: Incoming) -> list[LedgerEnt
 
 
 async def finished_by_hand(
-    backend: Backend, finished: Iterable[Incoming], note: Sequence[ImportRow]
+    backend: Backend, records: Iterable[Incoming], note: Sequence[ImportRow]
 ) -> Incoming | None:
     """Return a lately finished record whose last delivery, or all deliveries, equal the note."""
     units = units_of(note)
+    finished = [record for record in records if record.state != "open"]
     for record in sorted(finished, key=lambda record: -record.version):
         received = Counter({line.sku: line.received for line in record.lines})
         is_elsewhere = any(row.has_location and row.location != record.location for row in note)
@@ -162,11 +157,13 @@ def fits(record: Incoming, note: Sequence[ImportRow]) -> bool:
     """Return whether a note may be booked against a record without anybody choosing it."""
     if any(row.location != record.location for row in note):
         return False
+    units = units_of(note)
+    outstanding = outstanding_of(record)
     if record.source:  # A shipment would otherwise swallow a supplier's goods.
-        return units_of(note) == outstanding_of(record)
-    if surplus_of(record, note) and received_before(record, note):
+        return units == outstanding
+    if not units.keys() <= outstanding.keys():
         return False
-    return units_of(note).keys() <= outstanding_of(record).keys()
+    return units <= outstanding or not received_before(record, note)
 
 
 def candidates(records: Sequence[Incoming], notes: Iterable[Sequence[ImportRow]]) -> list[Incoming]:
