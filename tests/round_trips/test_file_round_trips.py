@@ -67,6 +67,16 @@ async def test_order_file_with_its_preview(tmp_path, is_old, is_booked, form):
     await check_growth(cost_at, (200, 400), trips=0.15)
 
 
+async def test_cancellations_of_unsold_orders_share_their_look_at_the_levels(tmp_path):
+    async def cost_at(size):
+        async with open_shop() as (cluster, shop):
+            with cluster.measure() as cost:
+                await shop.import_file(write(tmp_path, CANCELLED, size), kind="orders")
+        return cost
+
+    await check_growth(cost_at, (200, 600), trips=0.03)
+
+
 @pytest.mark.parametrize("size", [180, 280])
 @pytest.mark.parametrize(
     "form",

@@ -63,7 +63,6 @@ class OrderBooking:
     def __init__(self, backend: Backend, job: OrderImport, table: Table) -> None:
         self._backend = backend
         self._job = job
-        self._table = table
         self._ledger = job.ledger
         self._restocking = Restocking(backend, self._ledger, job.statuses, table)
         self._came_back = CameBack(
@@ -252,32 +251,12 @@ class OrderBooking:
         self._cancelled += filter(self._planner.is_unrecorded_cancellation, others)
         self._prepare_cancellations()
 
-    def _warn_unrecorded(self, cause: str) -> None:
-        """Report that cancellations are not recorded. The stock is right, so this is no error."""
-        notes = self._job.first_pass.notes
-        notes.pop(RECORDS_CANCELLATIONS, None)
-        warning = Message(
-            "cancelled orders are not recorded, so an older export would sell them: {cause}",
-            cause=cause,
-        )
-        notes[warning] = None
-
     def _prepare_unlisted(self) -> None:
         """Keep the orders of only unlisted items that can be recorded."""
         unrecorded = self._job.unlisted.unrecorded
         self._unlisted = [each for each in unrecorded if is_text(each, LIMITS.reference_chars, 1)]
         if self._unlisted:
             self._job.first_pass.notes[RECORDS_UNLISTED] = None
-
-    def _warn_of_unlisted(self, cause: str) -> None:
-        notes = self._job.first_pass.notes
-        notes.pop(RECORDS_UNLISTED, None)
-        warning = Message(
-            "orders of only unlisted items are not recorded, so a later import may sell them: "
-            "{cause}",
-            cause=cause,
-        )
-        notes[warning] = None
 
     def _sort_orders(self) -> None:
         """Divide the file's orders into `_sales`, `_others` and `_cancelled`, or settle them.
@@ -439,12 +418,26 @@ class OrderBooking:
             try:
                 await self._record_cancellations()
             except REJECTIONS as error:
-                self._warn_unrecorded(text_of(error))
+                text = Message(
+                    "cancelled orders are not recorded, so an older export would sell them: "
+                    "{cause}",
+                    cause=text_of(error),
+                )
+                self._replace_note(RECORDS_CANCELLATIONS, text)
         if self._unlisted and (skip or not job.tally.rejected):
             try:
                 await self._record_unlisted()
             except REJECTIONS as error:
-                self._warn_of_unlisted(text_of(error))
+                text = Message(
+                    "orders of only unlisted items are not recorded, so a later import may sell "
+                    "them: {cause}",
+                    cause=text_of(error),
+                )
+                self._replace_note(RECORDS_UNLISTED, text)
+
+    def _replace_note(self, note: Message, warning: Message) -> None:
+        self._job.first_pass.notes.pop(note, None)
+        self._job.first_pass.notes[warning] = None
 
     async def _send_orders(self, show: ShowProgress, *, skip: bool) -> None:
         job = self._job
@@ -464,7 +457,7 @@ class OrderBooking:
         """
         backend = self._backend
         spare = await self._any_level()
-        for orders in batched(self._cancelled, backend.window()):
+        for orders in batched(self._cancelled, _WAVE_ORDERS_MAX):
             levels = {order.reference: self._job.level_of(order) or spare for order in orders}
             rows = await backend.query(query_builders.level_rows(sorted(set(levels.values()))))
             # The query also returns a row for a level that was never used, with the version 0.
@@ -474,7 +467,8 @@ class OrderBooking:
                 is_forbidden = bool(allowed) and level[1] not in allowed
                 if level not in existing or is_forbidden:
                     levels[reference] = spare
-            await self._sender.record_cancellations(orders, levels)
+            for part in batched(orders, backend.window()):
+                await self._sender.record_cancellations(part, levels)
 
     async def _record_unlisted(self) -> None:
         """Book an entry of 0 units for each order that has only unlisted items."""
