@@ -27,8 +27,9 @@ from distinv.files.booking.history.booked_rows import BookedRow, entries_of, row
 from distinv.files.booking.history.marks import batch_of, read_mark
 from distinv.files.booking.history.rebookings import Rebooking, reference_of, span_name
 from distinv.files.booking.report.reporting import can_report
+from distinv.files.booking.stock.for_sale_lists import stated_times
 from distinv.files.questions import answer, asking
-from distinv.files.reading.rows.import_rows import ImportRow, key_of
+from distinv.files.reading.rows.import_rows import ImportRow
 from distinv.files.reading.rows.spans import (
     BELIEVED_US,
     PARTLY,
@@ -92,7 +93,7 @@ class BookedSpans:
 
     async def ask(self, rows: Iterable[ImportRow]) -> None:
         """Like `ask_about`, for the rows of a file."""
-        await self.ask_about(await self._backend.run_blocking(partial(_count_times, rows)))
+        await self.ask_about(await self._backend.run_blocking(partial(stated_times, rows)))
 
     async def ask_about(self, times_us: Mapping[LevelKey, int]) -> None:
         """Raise AnswerNeeded for each booked span that contains a count, and has no answer."""
@@ -204,7 +205,3 @@ async def check_not_rebooked(backend: Backend, command: PastCommand, skus: Colle
     for entry in await entries_of(backend, filters):
         if (entry.reference, entry.sku, entry.location) in rows:
             raise InvalidRequest(REBOOKED_ROW)
-
-
-def _count_times(rows: Iterable[ImportRow]) -> dict[LevelKey, int]:
-    return {key_of(row): time_us for row in rows if (time_us := row.about.occurred_at_us)}

@@ -24,6 +24,7 @@ from distinv.api.history.names import COUNT
 from distinv.api.history.reading import LINES_PER_EFFECT, command_pages, reading_cost, seqs_since
 from distinv.errors import InvalidRequest, PermissionDenied, Unavailable, VersionMismatch
 from distinv.files.booking.history.marks import read_mark
+from distinv.files.booking.stock.names import has_right
 from distinv.files.questions import answer, asking
 from distinv.files.reading.rows.import_rows import ImportRow
 from distinv.files.reading.rows.spans import answered_time_us
@@ -130,16 +131,11 @@ class EarlierLists:
                 since_us[level] = max(since_us[level], count.time_us)
         if not since_us:
             return
-        found = await _likely_overwrites(self._backend, since_us)
-        later_us = {
-            level: overwrite.time_us
-            for level, overwrite in found.items()
-            if overwrite.time_us > since_us.get(level, inf)
-        }
+        found = await _later_overwrites(self._backend, since_us)
+        later_us = {level: overwrite.time_us for level, overwrite in found.items()}
         applied = await self._applied(counts, later_us)
         lists: dict[str, _Overwrite] = {}
-        for level in later_us:
-            overwrite = found[level]
+        for level, overwrite in found.items():
             if not _is_counted(overwrite, applied.get(level)):
                 lists.setdefault(overwrite.list_name, overwrite)
         if lists:
@@ -169,11 +165,8 @@ class EarlierLists:
             )
 
     def _may_count(self, level: LevelKey) -> bool:
-        claims = self._backend.claims
-        if claims is None:
-            return True
         _, location = level
-        return claims.may("count") and (not claims.locations or location in claims.locations)
+        return has_right(self._backend.claims, "count", [location])
 
     async def record(self) -> None:
         """Book the counts. They move no stock, because the overwrites have followed them.
@@ -205,12 +198,8 @@ async def overwrite_times(
     backend: Backend, since_us: Mapping[LevelKey, int]
 ) -> dict[LevelKey, int]:
     """Return the time of each level's latest overwrite, if that follows the level's own time."""
-    found = await _likely_overwrites(backend, since_us)
-    return {
-        level: overwrite.time_us
-        for level, overwrite in found.items()
-        if overwrite.time_us > since_us.get(level, inf)
-    }
+    found = await _later_overwrites(backend, since_us)
+    return {level: overwrite.time_us for level, overwrite in found.items()}
 
 
 async def _all_overwrites(cluster: Backend) -> dict[LevelKey, _Overwrite]:
@@ -220,17 +209,19 @@ async def _all_overwrites(cluster: Backend) -> dict[LevelKey, _Overwrite]:
     return _in_force(found)
 
 
-async def _likely_overwrites(
+async def _later_overwrites(
     backend: Backend, since_us: Mapping[LevelKey, int]
 ) -> dict[LevelKey, _Overwrite]:
     """Search at a cost that follows the size of the file, and not that of the history."""
     budget = _HISTORY_LINES_MIN + _HISTORY_LINES_PER_LEVEL * len(since_us)
     found = await _in_history(backend, min(since_us.values()), budget)
-    if found is not None:
-        return _in_force(found)
-    levels = list(since_us)
-    sample = {level: since_us[level] for level in levels[:: ceil(len(levels) / _SAMPLED_LEVELS)]}
-    return _in_force(_in_ledger(await entries_at(backend, sample, _SAMPLED_ENTRIES)))
+    if found is None:
+        levels = list(since_us)
+        sampled = levels[:: ceil(len(levels) / _SAMPLED_LEVELS)]
+        sample = {level: since_us[level] for level in sampled}
+        found = list(_in_ledger(await entries_at(backend, sample, _SAMPLED_ENTRIES)))
+    latest = _in_force(found).values()
+    return {each.level: each for each in latest if each.time_us > since_us.get(each.level, inf)}
 
 
 async def _in_history(backend: Backend, since_us: int, budget: float) -> list[_Overwrite] | None:

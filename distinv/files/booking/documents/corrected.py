@@ -12,8 +12,6 @@ from distinv.config import SECOND
 from distinv.files.booking.documents.document import (
     BookedDocument,
     Document,
-    Slot,
-    Totals,
     total_of,
 )
 from distinv.files.booking.documents.plan import Plan, Shelf
@@ -104,22 +102,16 @@ def _may_correct(file: ComparedFile, booked: Sequence[BookedDocument], rules: Ru
     if len(booked) > 1 and not booked_totals.keys() <= slots:
         return False  # The file may be about only one of the import's documents.
     if numbers.differ or days.differ:  # The correction of a key leaves most rows as they were.
-        return _are_half_equal(totals, booked_totals)
-    if _share_half(slots, booked_totals.keys()):  # Only quantities or a few rows were corrected.
+        keeps_rows = repeats_half(totals.items(), booked_totals)
+        return keeps_rows and repeats_half(booked_totals.items(), totals)
+    shares_half = 2 * len(slots & booked_totals.keys()) >= len(slots | booked_totals.keys())
+    if shares_half:  # Only quantities or some items may have been corrected.
         return True
     # The items differ, so only their SKUs may have been corrected.
     has_same_quantities = list(totals.values()) == list(booked_totals.values())
     has_same_keys = numbers.new == numbers.old and days.new == days.old
     has_same_name = latest.mark.document.file.name == file.name
     return has_same_quantities and has_same_keys and has_same_name
-
-
-def _are_half_equal(totals: Totals, others: Totals) -> bool:
-    return repeats_half(totals.items(), others) and repeats_half(others.items(), totals)
-
-
-def _share_half(slots: Set[Slot], others: Set[Slot]) -> bool:
-    return 2 * len(slots & others) >= len(slots | others)
 
 
 def _question(similar: Sequence[BookedDocument], *, may_undo: bool) -> Question:

@@ -38,6 +38,7 @@ from distinv.files.booking.history.booked_rows import (
 )
 from distinv.files.booking.history.marks import UNNUMBERED, imported_kind, read_mark, recorded_name
 from distinv.files.booking.report.rejected_lines import import_completed_by
+from distinv.files.booking.stock.names import has_right
 from distinv.files.booking.stock.preview import sum_by_level
 from distinv.files.formats.date_spellings import read_time
 from distinv.files.questions import asking
@@ -406,9 +407,8 @@ class Deliveries:
     @property
     def _may_undo(self) -> bool:
         """Whether `replaces` is a possible answer."""
-        claims = self._backend.claims
-        has_right = claims is None or claims.may("count")
-        return self._may_correct and has_right and not self._backend.is_partitioned
+        may_count = has_right(self._backend.claims, "count")
+        return self._may_correct and may_count and not self._backend.is_partitioned
 
 
 def _by_reference(numbers: Iterable[str]) -> list[dict[str, str]]:

@@ -264,11 +264,6 @@ def _kept_apart(text: str, room: int) -> str:
     return text
 
 
-def day_in(note: str) -> str:
-    """Return the `day` of the mark in a note, or ""."""
-    return read_mark(note).day
-
-
 @lru_cache(1_024)
 def read_mark(note: str, *, is_return: bool = False) -> ImportMark:
     """Read a note that `ImportMark.note` has written. Orders share their strings to save memory."""

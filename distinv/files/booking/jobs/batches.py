@@ -54,9 +54,9 @@ from distinv.files.booking.jobs.earlier_batches import (
 from distinv.files.booking.jobs.importing import (
     ATTEMPTS_MAX,
     MOVEMENT_KINDS,
-    PartReader,
     ShowProgress,
     in_parts,
+    read_parts,
 )
 from distinv.files.booking.jobs.name_records import NameRecord, record_names, records_of
 from distinv.files.booking.jobs.pacing import Pacing
@@ -111,7 +111,7 @@ class BatchImport(BatchedFile):
         in_flight: deque[_InFlight] = deque()
         pacing = Pacing(self._backend)
         is_first = True
-        async for batch in PartReader(self._backend, self._parts()):
+        async for batch in read_parts(self._backend, self._parts()):
             while self._must_wait_for(in_flight, pacing.in_flight_max):
                 await self._complete_oldest(in_flight, show)
                 await pacing.on_completed()

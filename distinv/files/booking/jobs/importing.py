@@ -2,7 +2,6 @@
 
 import os
 from abc import ABC, abstractmethod
-from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import datetime, tzinfo
 from functools import cached_property, partial
@@ -16,6 +15,7 @@ from distinv._util.messages import Message, text_of
 from distinv.api.backend import Backend
 from distinv.api.kits import read_kits
 from distinv.api.open_orders import Obstacle
+from distinv.api.paging import AsyncStream
 from distinv.api.query_builders import UnknownNames
 from distinv.errors import InsufficientStock, InvalidRequest, UnknownItem, UnknownLocation
 from distinv.files.booking.counts.moved import span_of
@@ -646,25 +646,6 @@ def in_parts[T](
         yield part
 
 
-class PartReader[T]:
-    """Iterates over the values of `in_parts` without blocking the event loop.
-
-    Producing a part reads the spool, so it runs in a worker thread. This is not an asynchronous
-    generator, which would need closing whenever a loop over it ends early.
-    """
-
-    def __init__(self, backend: Backend, parts: Iterator[list[T]]) -> None:
-        self._backend = backend
-        self._parts = parts
-        self._ready: deque[T] = deque()
-
-    def __aiter__(self) -> PartReader[T]:
-        return self
-
-    async def __anext__(self) -> T:
-        if not self._ready:
-            part = await self._backend.run_blocking(partial(next, self._parts, None))
-            if part is None:
-                raise StopAsyncIteration
-            self._ready.extend(part)
-        return self._ready.popleft()
+def read_parts[T](backend: Backend, parts: Iterator[list[T]]) -> AsyncStream[T]:
+    """Iterate over the values of `in_parts`. A worker thread reads each part from the spool."""
+    return AsyncStream(partial(backend.run_blocking, lambda: next(parts, None)))

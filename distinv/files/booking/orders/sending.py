@@ -38,9 +38,9 @@ from distinv.files.booking.history.quantities import units_of
 from distinv.files.booking.jobs.importing import (
     ATTEMPTS_MAX,
     IN_FLIGHT_MAX,
-    PartReader,
     ShowProgress,
     in_parts,
+    read_parts,
 )
 from distinv.files.booking.orders.importing import OrderImport
 from distinv.files.booking.orders.ledger import order_key
@@ -147,7 +147,7 @@ class OrderSender:
         parts = in_parts(sales, lambda sale: len(sale[0].rows["sold"]), _ROWS_PLANNED_AHEAD)
         size = min(_ORDERS_AT_ONCE, backend.window())
         groups = (list(in_parts(part, lambda sale: 1, size)) for part in parts)
-        async for group in PartReader(backend, groups):
+        async for group in read_parts(backend, groups):
             while not in_flight.has_room_for(len(group)):
                 await self._complete(in_flight.take_oldest())
                 show(job.tally.settled, job.first_pass.lines)

@@ -19,6 +19,7 @@ from distinv.files.booking.jobs.importing import in_parts
 from distinv.files.booking.orders.importing import OrderImport
 from distinv.files.booking.orders.order import OrderPlan
 from distinv.files.booking.orders.sending import OrderSender
+from distinv.files.booking.stock.names import has_right
 from distinv.files.questions import answer, asking
 from distinv.files.reading.rows.import_rows import NO_LINE, ImportRow
 from distinv.files.reading.rows.spans import OPEN, ORDER_OF, USUAL_WAIT_US, Span
@@ -64,10 +65,7 @@ class Sightings:
 
     def _may_change(self, order: WaitingOrder) -> bool:
         """An order at a location that the credential lacks is left to another importer."""
-        claims = self._backend.claims
-        if claims is None or not claims.locations:
-            return True
-        return all(location in claims.locations for _, location in order.units)
+        return has_right(self._backend.claims, "sell", [location for _, location in order.units])
 
     async def plan_absent(self, references: Container[str]) -> None:
         """Plan the waiting orders of the file's source that are not among its references."""

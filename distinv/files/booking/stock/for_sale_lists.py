@@ -21,6 +21,7 @@ from distinv.api.memos import list_with_memos
 from distinv.errors import InvalidRequest, ReservationClosed
 from distinv.files.booking.history.backorders import WaitingMemo, WaitingOrder, waiting_orders
 from distinv.files.booking.history.booked_rows import rows_in
+from distinv.files.booking.stock.names import has_right
 from distinv.files.formats.export_columns import TIME_COLUMN
 from distinv.files.questions import answer, asking
 from distinv.files.reading.rows.import_rows import LEFT, ImportRow, key_of
@@ -57,14 +58,12 @@ class SubtractedOrders:
         self._shop = options.order_prefix.removesuffix("/") if is_named else None
         """The source whose list this is, or None if the user has not said."""
         self._orders: defaultdict[LevelKey, list[WaitingOrder]] = defaultdict(list)
-        self._has_named_shops = False
 
     async def load(self, backend: Backend) -> None:
         if self._for_sale is None or backend.is_partitioned:  # No order waits on partitions.
             return
         for order in await waiting_orders(backend):
             if self._is_subtracted(order.memo):
-                self._has_named_shops |= bool(order.memo.shop)
                 for level in order.units:
                     self._orders[level].append(order)
 
@@ -105,7 +104,8 @@ class SubtractedOrders:
 
     def ask_about_shop(self, rows: Iterable[ImportRow]) -> None:
         """Raise AnswerNeeded if some of the orders may be those of another shop."""
-        if self._shop is not None or not self._has_named_shops:
+        has_shops = any(order.memo.shop for orders in self._orders.values() for order in orders)
+        if self._shop is not None or not has_shops:
             return
         shops = {order.memo.shop for row in rows for order in self._missing_from(row)}
         named = sorted(shops - {""})
@@ -124,10 +124,8 @@ class SubtractedOrders:
 
     def units_missing_from(self, row: ImportRow) -> int:
         """Return the waiting units that had been ordered by the time of a figure."""
-        level = key_of(row)
-        if level not in self._orders:
-            return 0
-        return sum(order.units[level] for order in self._missing_from(row))
+        orders = self._missing_from(row)
+        return sum(order.units[key_of(row)] for order in orders) if orders else 0
 
     def _missing_from(self, row: ImportRow) -> list[WaitingOrder]:
         orders = self._orders.get(key_of(row))
@@ -165,7 +163,8 @@ async def record_as_listed(backend: Backend, times_us: Mapping[str, int]) -> Non
     memos = []
     for order in await waiting_orders(backend):
         listed_us = times_us.get(order.reference, 0)
-        if listed_us > order.memo.seen_us and _may_change(backend, order):
+        locations = [location for _, location in order.units]
+        if listed_us > order.memo.seen_us and has_right(backend.claims, "sell", locations):
             memo = replace(order.memo, seen_us=listed_us)
             memos.append(SetMemo(order.id, memo.encode(), Metadata(reference=order.reference)))
     for part in batched(memos, _MEMOS_PER_COMMAND):
@@ -177,14 +176,6 @@ async def record_as_listed(backend: Backend, times_us: Mapping[str, int]) -> Non
                     await backend.send(calls.together([operation], None), None)
 
 
-def _may_change(backend: Backend, order: WaitingOrder) -> bool:
-    claims = backend.claims
-    if claims is None:
-        return True
-    locations = {location for _, location in order.units}
-    return claims.may("sell") and (not claims.locations or locations <= set(claims.locations))
-
-
 async def check_nothing_left_since(
     backend: Backend, rows: Iterable[ImportRow], included: Mapping[LevelKey, int]
 ) -> None:
@@ -193,7 +184,7 @@ async def check_nothing_left_since(
     The ledger does not say whether such an order had been placed by then, and so is missing from
     the figures. `included` has the changes that an answer has put before the figures.
     """
-    listed_us = await backend.run_blocking(partial(_times_of, rows))
+    listed_us = await backend.run_blocking(partial(stated_times, rows))
     if not listed_us:
         return
     entries = []
@@ -214,5 +205,5 @@ async def check_nothing_left_since(
             )
 
 
-def _times_of(rows: Iterable[ImportRow]) -> dict[LevelKey, int]:
+def stated_times(rows: Iterable[ImportRow]) -> dict[LevelKey, int]:
     return {key_of(row): time_us for row in rows if (time_us := row.about.occurred_at_us)}

@@ -518,6 +518,13 @@ def _check_form(sku: str, *, is_sentence: bool) -> str | Question | None:
     return None
 
 
+def has_right(claims: Claims | None, right: str, locations: Iterable[str] = ()) -> bool:
+    """Return whether a credential, if there is one, has a right at all of these locations."""
+    if claims is None:
+        return True
+    return claims.may(right) and (not claims.locations or set(locations) <= set(claims.locations))
+
+
 def lacking_right(claims: Claims, right: str) -> Message:
     """Return the text of `Claims.lacks` in a form that the page can translate."""
     return Message(
