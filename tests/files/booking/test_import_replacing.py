@@ -2,13 +2,14 @@
 
 from datetime import timedelta
 from random import Random
+from unittest.mock import Mock
 
 import pytest
 from support.files.deliveries import DAY_US, NOTE, PLAIN, DeliveryShop
 from support.files.order_imports import WEEKS_US
 
 from distinv import AnswerNeeded, ImportRejected, InvalidRequest, Line, NotFound
-from distinv.files.booking.documents import deliveries
+from distinv.files.booking.documents import deliveries, screening
 from distinv.files.booking.history.booked_rows import rows_in
 from distinv.files.booking.history.marks import read_mark
 from distinv.files.booking.jobs import batching
@@ -293,3 +294,20 @@ def test_large_note_is_no_correction_of_a_small_one_that_it_contains(shop):
     shop.deliver(NOTE, "7,A,1")
     shop.deliver(NOTE, "8,A,1 8,B,2 8,C,3")
     assert shop.received() == [2, 2, 3]
+
+
+@pytest.mark.parametrize(("sales_after", "queries"), [((), 1), ((3,), 2), ((2, 3), 3)])
+def test_consecutive_notes_are_screened_with_one_query(shop, monkeypatch, sales_after, queries):
+    for number in range(1, 7):
+        shop.deliver(NOTE, f"{number},A,{number} {number},B,{number}")
+        if number in sales_after:
+            shop.ship({"A": 1})
+    of_seq = Mock(wraps=screening.brief_entries_of)
+    since = Mock(wraps=screening.brief_entries_since)
+    monkeypatch.setattr(screening, "brief_entries_of", of_seq)
+    monkeypatch.setattr(screening, "brief_entries_since", since)
+    assert shop.deliver(NOTE, "7,A,7 7,B,7").applied
+    assert of_seq.call_count + since.call_count == queries
+    for number in range(1, 7):  # Each note is still found as the original of a correction.
+        with pytest.raises(AnswerNeeded, match="may be a correction"):
+            shop.deliver(NOTE, f"9,A,{number} 9,B,{number}")

@@ -8,8 +8,13 @@ from support.dated_shop import DatedShop, hour
 from support.files.text_imports import TextImporter
 
 from distinv import AnswerNeeded, InvalidRequest, Layout
+from distinv.api.backend import backend_of
+from distinv.api.blocking import run_now
 from distinv.files.booking.orders import ordered_before_list
+from distinv.files.booking.stock.for_sale_lists import ANY_LIST, SubtractedOrders
+from distinv.files.reading.rows.import_rows import ImportRow
 from distinv.files.reading.rows.systems import systems
+from distinv.import_options import ImportOptions
 
 EXPORTED = {"occurred_at": hour(10)}
 PLACED = hour(8).isoformat()
@@ -334,3 +339,12 @@ def test_shopify_sales_report_names_variants_as_the_products_do(shop, load):
     rows = "Shirt,S / Red,,2,20.5", "Bag,Default Title,,1,9.5"
     load("orders", SALES, *rows, missing_skus="name", **SOLD)
     assert (shop.available("Shirt - S / Red"), shop.available("Bag")) == (3, 3)
+
+
+def test_list_is_not_searched_for_shops_if_no_order_names_one(shop, load):
+    load("orders", *SHOPIFY_ORDERS)
+    subtracted = SubtractedOrders(ImportOptions(), ANY_LIST)
+    run_now(subtracted.load(backend_of(shop)))
+    rows = iter([ImportRow(2, "CUP", "main", quantity=7)])
+    subtracted.ask_about_shop(rows)
+    assert subtracted.units_missing_from(next(rows)) == 3

@@ -5,12 +5,14 @@ import json
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from support.files.reports import report_of
 from support.prepared_stores import prepared
 
 from distinv import AnswerNeeded, InventoryStore, Question
+from distinv.files.reading.layouts import heading_row
 from distinv.files.reading.layouts.evidence import CHUNK_ROWS
 from distinv.files.reading.rows.systems import systems
 
@@ -704,3 +706,14 @@ def test_each_system_is_the_first_to_match_its_own_headings() -> None:
     for system in systems():
         headings = {names[0] for names in (*system.markers, *system.columns.values())}
         assert next(each for each in systems() if each.wrote(headings)) is system
+
+
+def test_rows_of_data_are_not_made_into_candidate_tables(
+    store: InventoryStore, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    is_unsplit = Mock(wraps=heading_row.is_unsplit)
+    monkeypatch.setattr(heading_row, "is_unsplit", is_unsplit)
+    path = tmp_path / "note.csv"
+    path.write_text("sku,quantity\nCUP,1\nJUG,2\n")
+    assert store.import_file(path, kind="receive").applied == 2
+    assert is_unsplit.call_count == 1
