@@ -74,7 +74,7 @@ class SubtractedOrders:
 
     async def check_none_released(self, backend: Backend, rows: Iterable[ImportRow]) -> None:
         """Raise InvalidRequest if the figures lack an order that has been released since."""
-        listed_us = await backend.run_blocking(partial(_times_of, rows))
+        listed_us = await backend.run_blocking(partial(stated_times, rows))
         if not listed_us or backend.is_partitioned:
             return
         waiting = {order.reference for orders in self._orders.values() for order in orders}
