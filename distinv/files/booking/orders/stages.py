@@ -55,6 +55,9 @@ def sign_of_line(verdict: Verdict, *, has_removal_rule: bool) -> Sign:
     own = {sign_of(status) for status in own_statuses(verdict)}
     if Sign.UNSHIPPED in own and Sign.SHIPPED not in own and not has_removal_rule:
         return Sign.UNSHIPPED
+    of_shipping = {sign_of(status) for status in verdict.statuses if _is_about_shipping(status)}
+    if of_shipping & {Sign.UNSHIPPED, Sign.UNPAID} and Sign.SHIPPED not in own | of_shipping:
+        signs.discard(Sign.SHIPPED)  # An order can be "completed" and still "unfulfilled".
     return next((sign for sign in Sign if sign in signs), Sign.NONE)
 
 
@@ -91,3 +94,7 @@ def paid_question(verdict: Verdict) -> Question:
 
 def _is_about_payment(status: Status) -> bool:
     return words_for("topic_payment").occurs_in(status.column)
+
+
+def _is_about_shipping(status: Status) -> bool:
+    return words_for("heading_shipping_status").matches(status.column)

@@ -264,6 +264,8 @@ def _has_unsold_lines(column: ColumnSummary) -> bool:
     """Judge a column as a mark such as `Cancelled on`, a flag, a label or a status."""
     if column.marks_reversals:
         return _marks_any_line(column)
+    if words_for("heading_shipping_status").matches(column.label) and not column.is_from_system:
+        return bool(column.words)  # Only a saved guess ignores such a column.
     # The flags and labels of a known shop system are known to be harmless.
     if None not in column.flags:
         return not column.is_from_system and _flag_denies_sale(column)

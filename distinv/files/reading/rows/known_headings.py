@@ -33,7 +33,7 @@ GROUPS: dict[str, list[frozenset[str]]] = {
     "reason": [words_for("heading_reason").keys],
     "note": [words_for("heading_note").keys],
     "unit": [words_for("heading_unit").keys],
-    "status": [words_for("heading_status").keys],
+    "status": [words_for("heading_status", "heading_shipping_status").keys],
     "cancelled": [words_for("heading_cancelled").keys],
     "returned_quantity": [words_for("heading_returned_quantity").keys],
     "cancelled_quantity": [words_for("heading_cancelled_quantity").keys],

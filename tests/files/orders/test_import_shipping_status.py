@@ -1,0 +1,57 @@
+"""Order files that have a status of shipping beside the status of the order."""
+
+import pytest
+from attrs import evolve
+from support.dated_shop import DatedShop
+from support.files.reports import report_of
+from support.files.text_imports import write_lines
+
+from distinv import AnswerNeeded
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture
+def shop():
+    with DatedShop() as shop:
+        yield shop.at(9)
+
+
+@pytest.mark.parametrize(
+    "headings",
+    ["Order status,Fulfillment status", "Status,Shipping status", "Status,Versandstatus"],
+)
+def test_shipping_status_shows_that_a_cancelled_order_has_left(shop, tmp_path, headings):
+    path = write_lines(tmp_path, f"reference,sku,quantity,{headings}", "1,MUG,5,cancelled,shipped")
+    (question,) = report_of(shop.import_file, path, kind="orders").questions
+    assert question.kind == "came_back"
+
+
+@pytest.mark.parametrize(
+    ("statuses", "on_hand"),
+    [
+        ("completed,unfulfilled,", 20),
+        ("completed,pending,", 20),
+        ("completed,,", 15),
+        ("processing,fulfilled,", 15),
+        ("completed,partial,shipped", 15),
+    ],
+)
+def test_shipping_status_decides_whether_an_order_waits(shop, tmp_path, statuses, on_hand):
+    headings = "reference,sku,quantity,Order status,Fulfillment status,Line status"
+    shop.import_file(write_lines(tmp_path, headings, f"1,MUG,5,{statuses}"), kind="orders")
+    assert (shop.mugs, shop.available("MUG")) == (on_hand, 15)
+    shipped = write_lines(tmp_path, headings, "1,MUG,5,completed,fulfilled,")
+    shop.import_file(shipped, kind="orders")
+    assert (shop.mugs, shop.available("MUG")) == (15, 15)
+
+
+def test_layout_that_guessed_to_ignore_the_shipping_status_asks(shop, tmp_path):
+    headings = "reference,sku,quantity,Status,Shipping status"
+    path = write_lines(tmp_path, headings, "1,MUG,5,completed,unshipped")
+    options = {"kind": "orders", "dry_run": True}
+    decided = shop.import_file(path, columns={"Shipping status": ""}, **options).layout
+    assert shop.import_file(path, layout=decided, **options).errors == ()
+    guessed = evolve(decided, decided=(), guessed={"columns.Shipping status": "ignore"})
+    with pytest.raises(AnswerNeeded, match="'Shipping status' may say which lines were sold"):
+        shop.import_file(path, layout=guessed, **options)
