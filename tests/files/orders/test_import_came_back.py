@@ -183,6 +183,35 @@ def test_other_entries_cause_no_question(shop, load, tmp_path):
     assert shop.mugs == 30
 
 
+def load_cancelled_units(shop, tmp_path, cancelled, returned=0, **options):
+    headings = "reference,sku,quantity,cancelled_quantity,returned_quantity"
+    path = write_lines(tmp_path, headings, f"1,MUG,5,{cancelled},{returned}")
+    return report_of(shop.import_file, path, kind="orders", **options)
+
+
+@pytest.mark.parametrize(("truth", "mugs"), [("stock has them", 17), ("stock lacks them", 19)])
+def test_cancelled_quantity_asks_about_a_return_under_another_reference(
+    shop, tmp_path, truth, mugs
+):
+    load_cancelled_units(shop, tmp_path, 0)
+    shop.at(10).take_back("1", {"MUG": 2}, reference="desk-7")
+    (question,) = load_cancelled_units(shop, tmp_path, 2).questions
+    assert (question.kind, shop.mugs) == ("put_back", 17)
+    (chosen,) = [each for each in question.answers if truth in each.label]
+    for options in chosen.options, {}:
+        assert load_cancelled_units(shop, tmp_path, 2, **options).errors == ()
+        assert shop.mugs == mugs
+    assert load_cancelled_units(shop, tmp_path, 5).errors == ()
+    assert shop.mugs == 20
+
+
+def test_cancelled_quantity_needs_no_question_if_the_file_lists_the_return(shop, tmp_path):
+    load_cancelled_units(shop, tmp_path, 0)
+    shop.at(10).take_back("1", {"MUG": 2}, reference="desk-7")
+    assert load_cancelled_units(shop, tmp_path, 1, returned=2).errors == ()
+    assert shop.mugs == 18
+
+
 def test_waiting_orders_come_back_on_different_sides_of_a_count(shop, load):
     load(f"{ORDER},MUG,3,,processing", "2,,MUG,1,,processing", times={})
     shop.at(10).count_mugs(19)

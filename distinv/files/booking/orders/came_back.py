@@ -20,6 +20,7 @@ from distinv.api.history.latest import BriefEntry, brief_entries_since, full_ent
 from distinv.files.booking.counts.moved import listed, span_of
 from distinv.files.booking.counts.overwrites import overwrite_times
 from distinv.files.booking.history.marks import looks_marked
+from distinv.files.booking.history.quantities import by_sku
 from distinv.files.booking.history.rebookings import is_rebooking
 from distinv.files.booking.orders.balance import OrderBalance
 from distinv.files.booking.orders.ledger import BookedOrders
@@ -188,7 +189,7 @@ class CameBack:
             return False
         return any(sale.has_left for sale in booked.sold_by if sale.seq == back.seq)
 
-    def ask_if_put_back(self, order: FileOrder, plan: OrderPlan) -> None:
+    def ask_if_put_back(self, order: FileOrder, plan: OrderPlan, booked: OrderBalance) -> None:
         """Ask about the first item that the plan would add, although the stock may have it."""
         if plan.question is not None:
             return
@@ -196,7 +197,9 @@ class CameBack:
             key = _item_key(order, back)
             if key in self._answers or back.cause == "unshipped" or not self._changes_stock(back):
                 continue
-            if cause := self._sign_of_putting_back(order, plan, back):
+            cause = _return_elsewhere(order, back, booked)
+            cause = cause or self._sign_of_putting_back(order, plan, back)
+            if cause:
                 units = Counter[str]()
                 for each in plan.back:
                     units[each.sku] += each.quantity
@@ -263,6 +266,19 @@ async def _increases(backend: Backend, since_us: Mapping[str, int]) -> list[Ledg
         found = await backend.run_each(search, list(since_us))
     rows = [row for rows in found for row in rows if row.delta > 0 and row.sku in since_us]
     return full_entries(rows)
+
+
+def _return_elsewhere(order: FileOrder, back: TakeBack, booked: OrderBalance) -> Message | None:
+    """Describe a return under another reference that may have had a partial cancellation's goods.
+
+    If none of an item stays sold, only what is left of its sale comes back, so there is no doubt.
+    """
+    if back.cause not in ("cancelled", "returned") or not by_sku(order.units("sold"))[back.sku]:
+        return None
+    unexplained = booked.unlisted - order.returned_in_total
+    if units := unexplained[back.sku]:
+        return Message("a return under another reference has put back {quantity}", quantity=units)
+    return None
 
 
 def _item_key(order: FileOrder, back: TakeBack) -> str:

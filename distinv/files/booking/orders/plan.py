@@ -203,7 +203,7 @@ class Planner:
         self._restocking.adapt(order, plan)
         # Staff count all goods that wait, so a count since a voided shipment needs no adapting.
         self._reserver.reserve_again(plan, comparison)
-        self._came_back.ask_if_put_back(order, plan)
+        self._came_back.ask_if_put_back(order, plan, comparison.booked)
         since_us = self._came_back.earliest_return_us(order)
         date_returns(order, plan, self._ledger, self._spans, self._import_id, since_us)
         return plan
