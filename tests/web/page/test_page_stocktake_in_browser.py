@@ -1,6 +1,7 @@
 """A stocktake on several phones. `DISTINV_SCREENSHOTS` names a folder for pictures."""
 
 import os
+import re
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -64,6 +65,21 @@ def test_time_of_the_count_stays_with_the_stocktake_and_the_device(shop):
     assert phone.read("#count-time") == ["now"]
     shop.client.apply_count(1)
     assert shop.client.available("SPOON") == 87
+
+
+def test_time_of_the_count_must_be_confirmed_after_a_pause(shop):
+    phone = shop.phone(COUNT)
+    set_time(phone, f"{hours_ago(2):%Y-%m-%dT%H:%M}")
+    phone.count_total("SPOON", 97)
+    phone.settle()
+    phone.page.context.clear_cookies(name=re.compile("in-use$"))  # The pause lets it expire.
+    phone.count_total("MUG", 7)
+    expect(phone.page.get_by_text("confirm the time of the count").first).to_be_visible()
+    assert counted(shop) == {"SPOON": 97}
+    phone.page.get_by_role("button", name="Use this time").click()
+    phone.count_total("CLOCK", 3)
+    expect(phone.page.locator("#lines time")).to_have_count(2)
+    assert counted(shop) == {"SPOON": 97, "CLOCK": 3}
 
 
 def test_second_shelf_shows_the_sum_and_the_review_asks_about_it(shop):
