@@ -49,3 +49,8 @@ def test_order_is_recognized_under_another_answer_about_dates(shop, times):
     assert counts(shop.load(headings, row, times=times)) == (0, 1, 0)
     report = shop.load(headings, f"1,A,2,{ago(shop, 4)},{ago(shop, 3)}", times=times)
     assert "another time" in report.questions[0].text
+
+
+def test_shipping_date_is_not_an_unused_column(shop):
+    report = shop.load("Order,SKU,Qty,Date shipped,Colour", f"1,A,2,{ago(shop, 3)},red")
+    assert report.unused_columns == ("Colour",)

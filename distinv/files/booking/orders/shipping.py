@@ -78,6 +78,13 @@ class Shipping:
         self.seen_us = self._export_time_us()
         """The earliest time at which the file can have been exported."""
 
+    @property
+    def date_column(self) -> str | None:
+        """The label of the column whose shipping dates the import uses, whatever its role."""
+        if self._shipped is None or self._shipped.is_ignored:
+            return None
+        return self._shipped.label
+
     def _has_only_order_dates(self) -> bool:
         """Return whether a file of shipped orders is from a web shop, and not from a till."""
         if not self._shipped_words or self._ordered is None:
