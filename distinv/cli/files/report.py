@@ -107,7 +107,8 @@ def _show_largest_changes(report: ImportReport, limit: int | None = None) -> Non
         item = report.scaled_items.get(change.sku)
         levels = in_unit(item, change.before), in_unit(item, change.after)
         rows.append((change.sku, change.location, *levels))
-    title = f"{report.level_change_count} levels would change; the largest changes:"
+    changed = "1 level" if report.level_change_count == 1 else f"{report.level_change_count} levels"
+    title = f"{changed} would change; the largest changes:"
     print_table(("sku", "location", "before", "after"), rows, title=title)
 
 

@@ -80,6 +80,9 @@ def test_import_dry_run_shows_what_would_change(shop: CommandLine, write: Write)
         "3 lines, 1 without effect, 0 would be rejected",
     ]
     assert shop("level", "imp-4", "--json").json["on_hand"] == 10
+    file = write("one.csv", "Code,Stock", "imp-4,7")
+    tried = shop("import", file, "--kind", "set", "--occurred-at", "now", "--dry-run")
+    assert "1 level would change" in tried.out
 
 
 @pytest.mark.slow
