@@ -91,6 +91,8 @@ class Caller:
         async def send(message: Any) -> None:
             if message["type"] == "http.response.start":
                 found = {name.decode(): text.decode() for name, text in message["headers"]}
+                if cookies := [text for name, text in message["headers"] if name == b"set-cookie"]:
+                    found["set-cookie"] = b"\n".join(cookies).decode()
                 await put.send((message["status"], found))
             else:
                 await put.send(message["body"])

@@ -21,7 +21,7 @@ class Tab:
     async def open(self, path, method="GET", **request):
         cookie = "; ".join(f"{name}={value}" for name, value in self.cookies.items())
         self.response = await self.call(method, path, cookie=cookie, **request)
-        if cookie := self.response.headers.get("set-cookie"):
+        for cookie in self.response.headers.get("set-cookie", "").splitlines():
             self.cookies.update([cookie.partition(";")[0].split("=", 1)])
         if self.response.status == 303:
             return await self.open(self.response.headers["location"])
