@@ -10,7 +10,7 @@ from distinv.api.backend import Backend
 from distinv.api.builders.base import Call
 from distinv.api.history.latest import brief_entries_since
 from distinv.api.history.names import RETURNED
-from distinv.api.history.reading import read_command
+from distinv.api.history.reading import command_pages, read_command, seqs_since
 from distinv.api.sending import send
 from distinv.api.timed_backend import TimedBackend
 from distinv.errors import DistinvError, OutcomeUnknown, Unavailable, UnknownCount
@@ -100,12 +100,27 @@ async def _count_times(backend: Backend, call: Call[Receipt]) -> dict[LevelKey, 
 async def _skus_with_spans(backend: Backend, counted_us: dict[LevelKey, int]) -> set[str]:
     """Return the counted items for which a row with a span was booked since the first count."""
     skus = {sku for sku, _ in counted_us}
-    filters = {"sku": min(skus)} if len(skus) == 1 else {}
+    since_us = min(counted_us.values(), default=0)
+    if len(skus) == 1:
+        (sku,) = skus
+        entries = await brief_entries_since(backend.cluster_of(sku), since_us, sku=sku)
+        return {entry.sku for entry in entries if _SPAN_FACT in entry.note}
     found: set[str] = set()
     for cluster in {backend.cluster_of(sku) for sku in skus}:
-        entries = await brief_entries_since(cluster, min(counted_us.values()), **filters)
-        found.update(entry.sku for entry in entries if _SPAN_FACT in (entry.note or ""))
+        found |= await _all_skus_with_spans(cluster, since_us)
     return found & skus
+
+
+async def _all_skus_with_spans(cluster: Backend, since_us: int) -> set[str]:
+    """Search the raw history, because building the ledger entries of all sales takes far longer."""
+    found: set[str] = set()
+    after_seq, last_seq = await seqs_since(cluster, since_us)
+    async for commands in command_pages(cluster, after_seq, last_seq, containing=_SPAN_FACT):
+        for command in commands:
+            for effect in command.effects:
+                if effect.moves_stock and _SPAN_FACT in effect.about.note:
+                    found.update(line.sku for line in effect.lines)
+    return found
 
 
 async def _check_reversal(
@@ -119,7 +134,7 @@ async def _check_reversal(
         backend = backend.cluster_of(sku)
     if backend.is_partitioned:
         return  # The command will be rejected, because each partition has its own seqs.
-    command = await read_command(backend, reversal.seq)
+    command = await read_command(backend, reversal.seq, containing=_SPAN_FACT)
     if command is None or not any(_SPAN_FACT in effect.about.note for effect in command.operations):
         return
     lines = reversal.lines if isinstance(reversal, ReverseLines) else ()

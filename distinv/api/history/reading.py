@@ -1,5 +1,7 @@
 """Read commands from the history of one cluster or store. Each partition has its own."""
 
+from functools import partial
+
 from distinv._util.messages import Message
 from distinv.api import paging, query_builders
 from distinv.api.backend import Backend
@@ -44,9 +46,12 @@ async def is_archived(backend: Backend, time_us: int) -> bool:
     return False
 
 
-async def read_command(backend: Backend, seq: int) -> PastCommand | None:
-    """Return the command at `seq`, or None if it was rejected, archived or lost."""
-    commands = commands_in(await backend.query(query_builders.command_at(seq)), seq)
+async def read_command(backend: Backend, seq: int, containing: str = "") -> PastCommand | None:
+    """Return the command at `seq`, or None if it was rejected, archived or lost.
+
+    For `containing`, see `commands_in`.
+    """
+    commands = commands_in(await backend.query(query_builders.command_at(seq)), seq, containing)
     return commands[0] if commands else None
 
 
@@ -57,11 +62,11 @@ async def commands_after(backend: Backend, seq: int, limit: int) -> list[PastCom
 
 
 def command_pages(
-    backend: Backend, after_seq: int, last_seq: int
+    backend: Backend, after_seq: int, last_seq: int, containing: str = ""
 ) -> paging.AsyncStream[list[PastCommand]]:
     """Yield the commands after `after_seq` up to `last_seq`, in order. A page may be empty.
 
-    Raises Unavailable if any of the commands are gone.
+    For `containing`, see `commands_in`. Raises Unavailable if any of the commands are gone.
     """
     limit = min(paging.PAGE_ROWS, last_seq - after_seq)
     position = after_seq, 0
@@ -74,7 +79,7 @@ def command_pages(
         if page.archived_to or page.lost or page.seq < last_seq:
             raise history_changed()
         position = page.end
-        return [commands_in(page, last_seq)]
+        return [commands_in(page, last_seq, containing)]
 
     return paging.AsyncStream(more)
 
@@ -86,14 +91,15 @@ async def commands_since(backend: Backend, time_us: int) -> paging.AsyncStream[l
 
 async def seqs_since(backend: Backend, time_us: int) -> tuple[int, int]:
     """Return the last seq before a time, or else the end of the archive, and the latest seq."""
-    last_seq = await latest_seq(backend)
-    query = query_builders.ledger(since=datetime_of(max(0, time_us)), limit=1)
+    listing = partial(query_builders.ledger, since=datetime_of(max(0, time_us)), limit=1)
     try:
-        first = await backend.query(query)
+        first = await backend.query(listing())
+        while not first.items and first.next is not None:  # Many commands have moved no stock.
+            first = await backend.query(listing(after=first.next))
     except InvalidRequest:  # The ledger refuses a start in archived history.
-        return await archived_to(backend), last_seq
-    after_seq = first.items[0].seq - 1 if first.items else last_seq
-    return after_seq, last_seq
+        return await archived_to(backend), await latest_seq(backend)
+    after_seq = first.items[0].seq - 1 if first.items else first.as_of
+    return after_seq, first.as_of
 
 
 def reading_cost(command: PastCommand) -> int:

@@ -35,6 +35,8 @@ _CONVERT_BYTES = 256 << 10
 """Limits on how much of the tail one write converts to blocks (about 4 ms of work)."""
 _ROW_OBJECT_BYTES = 220
 """Memory that a decoded row takes apart from its effects."""
+_REACH_FACTOR = 16
+"""Each step of a search for a time may go this many times further back than the previous one."""
 _READ_COST = 20
 _INFLATED_BYTES_PER_COST = 120
 
@@ -113,8 +115,11 @@ class LedgerReader:
     def first_seq_at(self, time_us: int, last_seq: int) -> int:
         """Find the first seq applied at or after `time_us` by bisection; time never decreases."""
         low, high = 1, last_seq + 1
+        reach = 1
         while low < high:
-            middle = (low + high) // 2
+            # Most callers ask for a recent time, so the first steps stay near the end.
+            middle = max((low + high) // 2, high - reach)
+            reach *= _REACH_FACTOR
             # `middle` may have no row, because its command was rejected. The next row stands in.
             row = next(self.rows(middle), None)
             if row is None or row[1] >= time_us:

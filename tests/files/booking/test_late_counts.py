@@ -3,6 +3,7 @@
 import subprocess
 import sys
 from functools import partial
+from unittest.mock import patch
 
 import pytest
 from support.dated_shop import hour
@@ -17,8 +18,12 @@ from distinv import (
     Unavailable,
     calls,
 )
+from distinv.api.arguments import time_us_of
 from distinv.api.backend import backend_of
+from distinv.api.blocking import run_now
+from distinv.api.history import commands
 from distinv.credentials import make_claims
+from distinv.methods import late_counts
 from distinv.testing import MemoryCluster
 
 BEFORE = 0
@@ -54,6 +59,13 @@ def stocktake(shop):
     return lambda **options: shop.apply_count(count, **options)
 
 
+def stocktake_of_two(shop):
+    shop.put_item("BAG")
+    count = shop.open_count()
+    shop.record_count(count, {"MUG": 25, "BAG": 1}, occurred_at=hour(12))
+    return lambda **options: shop.apply_count(count, **options)
+
+
 def question_of(send):
     with pytest.raises(AnswerNeeded) as asked:
         send()
@@ -78,7 +90,7 @@ def test_late_count_books_by_its_answer(shop, delivery, form, side, mugs):
     assert shop.mugs == 25
 
 
-@pytest.mark.parametrize("form", [single_count, stocktake])
+@pytest.mark.parametrize("form", [single_count, stocktake, stocktake_of_two])
 def test_retry_of_a_late_count_is_replayed_without_a_question(shop, delivery, form):
     send = form(shop)
     first = answered(send, AFTER, idempotency_key="noon")
@@ -156,6 +168,16 @@ def test_late_count_without_the_right_to_read_is_not_asked(shop, delivery):
     backend_of(shop).claims = make_claims("scanner", ["count"])
     single_count(shop)()
     assert shop.mugs == 30
+
+
+def test_apply_count_decodes_only_the_commands_with_a_span(shop, delivery):
+    for _ in range(10):
+        shop.ship({"MUG": 1})
+    counted_us = dict.fromkeys([("MUG", "main"), ("BAG", "main")], time_us_of(hour(12)))
+    with patch.object(commands, "_effects", side_effect=commands._effects) as decode:
+        skus = run_now(late_counts._skus_with_spans(backend_of(shop), counted_us))
+    assert skus == {"MUG"}
+    assert decode.call_count == 1
 
 
 def test_execute_refuses_moved():
