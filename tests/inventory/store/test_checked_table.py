@@ -3,6 +3,7 @@
 import sqlite3
 from contextlib import suppress
 from random import Random
+from unittest.mock import patch
 
 import pytest
 from support.inventory import sample_table
@@ -11,6 +12,7 @@ from support.sweeps import sweep
 
 from distinv.errors import StoreDamaged
 from distinv.inventory.database.scrub import check_table
+from distinv.inventory.database.table import Table
 
 database = sample_table.database
 
@@ -174,3 +176,11 @@ def test_bulk_find_works_without(database, lacking):
     if lacking == "json":
         database.execute("CREATE TABLE json_each (unused)")  # This hides the function.
     assert list(table.bulk_find(["a", "b", "c"], 1)) == rows
+
+
+def test_check_table_hashes_each_row_once(database):
+    table = new_table(database, complete=True)
+    table.put([(*key, 1) for key in KEYS])
+    with patch.object(Table, "hash_of", autospec=True, side_effect=Table.hash_of) as hash_of:
+        check_table(table)
+    assert hash_of.call_count == len(KEYS)
