@@ -36,7 +36,7 @@ _OTHER = "other"
 _by_time = attrgetter("time_us")
 
 
-class Span(NamedTuple):
+class Span(msgspec.Struct, frozen=True, gc=False):
     """A period that includes both of its ends."""
 
     first_us: int
@@ -49,7 +49,7 @@ class PastTransfer(NamedTuple):
     units: int
 
 
-class PastAvailability(NamedTuple):
+class PastAvailability(msgspec.Struct, frozen=True, gc=False):
     """The recent past of one level."""
 
     on_sale: Sequence[Span]
@@ -292,7 +292,8 @@ def _availability_of(level: _Level) -> PastAvailability:
         opened_us = next((event.time_us for event in events if _opens(event)), FOREVER_US)
         if first_sale_us < opened_us:
             on_sale.append(Span(first_sale_us, opened_us))
-    return PastAvailability(on_sale, sales, sent)
+    # Unlike lists, these tuples soon cost the garbage collector nothing.
+    return PastAvailability(tuple(on_sale), tuple(sales), tuple(sent))
 
 
 def _opens(event: _Event) -> bool:

@@ -7,7 +7,9 @@ levels for the length of that history, the server searches for each of them inst
 
 from collections.abc import Callable, Iterable
 from functools import partial
-from typing import NamedTuple, TypeAlias
+from typing import TypeAlias
+
+import msgspec
 
 from distinv.api import paging, query_builders
 from distinv.api.backend import Backend
@@ -27,7 +29,7 @@ NO_SKU = "\U0010fffd"
 """A prefix for a listing whose rows are not needed."""
 
 
-class PastOnHand(NamedTuple):
+class PastOnHand(msgspec.Struct, frozen=True, gc=False):
     sku: str
     location: str
     on_hand: int

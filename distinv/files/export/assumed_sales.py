@@ -29,6 +29,8 @@ class AssumedSales:
     async def mark(
         self, originals: Originals, command: PastCommand, movements: list[LedgerMovement]
     ) -> None:
+        if not any(effect.reverses for effect in command.effects):
+            return
         verdicts: dict[int, bool] = {}
         for movement in movements:
             original = movement.effect.reverses

@@ -106,5 +106,5 @@ class _ReportExport:
     def _rows(self) -> Iterator[Sequence[Any]]:
         yield self._report.headings()
         for row in self._report.rows():
-            cells = [self._file.in_units(quantity, scale) for quantity, scale in row.figures]
+            cells = [self._file.in_units(figure.quantity, figure.scale) for figure in row.figures]
             yield *row.labels, *cells

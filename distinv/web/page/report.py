@@ -113,5 +113,5 @@ def _rows(report: StockReport, location: str) -> Iterator[Row]:
     for row in report.rows():
         if location and row.labels[headings.index("location")] != location:
             continue
-        cells = [Item("", scale=scale).from_units(quantity) for quantity, scale in row.figures]
+        cells = [Item("", scale=figure.scale).from_units(figure.quantity) for figure in row.figures]
         yield *row.labels, *cells

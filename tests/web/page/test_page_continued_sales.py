@@ -5,6 +5,7 @@ from datetime import timedelta
 from itertools import count
 from random import Random
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 from support.checked_store import intercept
@@ -89,6 +90,15 @@ async def test_second_visit_reads_only_the_new_sale(shop, days):
     intercept(shop, "query", record)
     await reader.read(backend_of(shop), shop.now.now_us)
     assert seqs == {sale.seq}
+
+
+async def test_reading_lets_other_tasks_run_between_groups_of_sales(shop, monkeypatch):
+    for _ in range(100):
+        shop.ship({"A": 1})
+    checkpoint = AsyncMock()
+    monkeypatch.setattr("distinv.web.page.recent_sales.checkpoint", checkpoint)
+    await SalesReader().read(backend_of(shop), shop.now.now_us)
+    assert 2 <= checkpoint.await_count <= 10
 
 
 @pytest.mark.parametrize("failing", range(8))
