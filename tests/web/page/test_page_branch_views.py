@@ -254,7 +254,8 @@ async def test_unfinished_reordering_holds_up_no_sale_and_no_other_view(client, 
 
 
 @pytest.mark.slow
-async def test_reordering_lets_other_tasks_run_after_each_command(get, monkeypatch):
+async def test_reordering_lets_other_tasks_run_after_each_step(get, monkeypatch):
+    monkeypatch.setattr("distinv.web.page.recent_sales._STEP_COST", 1)
     events = []
     read = MovementReader.read
 
