@@ -17,12 +17,28 @@ def _add_running(commands: Commands) -> None:
 
 
 def _add_stock(commands: Commands) -> None:
-    from distinv.cli.files import commands as files
-    from distinv.cli.inventory import catalog, counts, incoming, stock, undo
+    _add_catalog(commands)
+    _add_movements(commands)
+    _add_back_office(commands)
+
+
+def _add_catalog(commands: Commands) -> None:
+    from distinv.cli.inventory import catalog
 
     catalog.add_items(commands)
     catalog.add_locations(commands)
+
+
+def _add_movements(commands: Commands) -> None:
+    from distinv.cli.inventory import stock
+
     stock.add_to(commands)
+
+
+def _add_back_office(commands: Commands) -> None:
+    from distinv.cli.files import commands as files
+    from distinv.cli.inventory import catalog, counts, incoming, undo
+
     incoming.add_to(commands)
     undo.add_to(commands)
     catalog.add_reorder_point(commands)
@@ -87,13 +103,13 @@ GROUPS = {
     "demos, testing and setup": _add_trials,
 }
 """Headings of `distinv --help`, with the function that adds the commands under each."""
-_EVERYDAY = (_add_queries, _add_reservations, _add_stock)
-"""The groups whose commands scripts run most often."""
+_EVERYDAY = (_add_queries, _add_reservations, _add_movements, _add_catalog, _add_back_office)
+"""The groups whose commands scripts run most often, with the parts of `_add_stock` in its place."""
 
 
 def add_until_found(commands: Commands, name: str) -> None:
     """Add groups until one has the command `name`. For an unknown name, that adds all of them."""
-    others = [add for add in GROUPS.values() if add not in _EVERYDAY]
+    others = [add for add in GROUPS.values() if add not in (*_EVERYDAY, _add_stock)]
     for add in (*_EVERYDAY, *others):
         add(commands)
         if name in commands.choices:

@@ -22,15 +22,16 @@ def commands_of(parser):
 
 
 @pytest.mark.slow
-def test_query_loads_no_code_of_the_other_groups():
+@pytest.mark.parametrize("name", ["available", "ship"])
+def test_query_or_sale_loads_no_code_of_the_other_groups(name):
     program = (
         "import atexit, sys; from distinv.__main__ import run\n"
         "atexit.register(lambda: print(*sys.modules)); run()"
     )
-    command = [sys.executable, "-c", program, "available", "--help"]
+    command = [sys.executable, "-c", program, name, "--help"]
     loaded = subprocess.run(command, capture_output=True, text=True, check=True).stdout.split()
     assert "distinv.cli.inventory.queries" in loaded
-    assert [name for name in loaded if name.startswith(OTHER_COMMANDS)] == []
+    assert [module for module in loaded if module.startswith(OTHER_COMMANDS)] == []
 
 
 @pytest.mark.slow
