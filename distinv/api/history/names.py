@@ -17,6 +17,7 @@ __all__ = [
     "CORRECTION",
     "COUNT",
     "ENTRY_KINDS",
+    "LISTED_SHORTFALL",
     "ORDER_KEY",
     "RETURNED",
     "SALE_ENTRY_KINDS",
@@ -25,6 +26,8 @@ __all__ = [
     "is_count",
 ]
 
+LISTED_SHORTFALL = "listed_shortfall"
+"""The reason of the adjustment that books a negative figure of a stock list."""
 ENTRY_KINDS = tuple(KIND_NAMES[kind] for kind in DEFAULT_REASONS)
 """All values of `LedgerEntry.kind`."""
 SALE_ENTRY_KINDS = frozenset(KIND_NAMES[kind] for kind in SALE_KINDS)

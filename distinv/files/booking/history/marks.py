@@ -31,9 +31,8 @@ from urllib.parse import quote, unquote
 from attrs import frozen
 
 from distinv.api.history.commands import PastCommand, PastEffect
+from distinv.api.history.names import LISTED_SHORTFALL, UNDO_REFERENCE, Kind
 from distinv.api.history.names import ORDER_KEY as ORDER_KEY
-from distinv.api.history.names import UNDO_REFERENCE, Kind
-from distinv.files.reading.rows.import_rows import LISTED_SHORTFALL
 from distinv.inventory.protocol.commands import Metadata
 from distinv.inventory.protocol.rules import LIMITS
 

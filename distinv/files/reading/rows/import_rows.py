@@ -17,6 +17,7 @@ from distinv._util.messages import Message, text_of
 from distinv._util.times import UnclearTime, UnknownZone, parse_time
 from distinv.api import calls
 from distinv.api.arguments import all_happened, time_us_of, with_defaults
+from distinv.api.history.names import LISTED_SHORTFALL
 from distinv.errors import InvalidQuantity, InvalidRequest
 from distinv.files.formats.cell_formats import exact, is_blank
 from distinv.files.formats.export_columns import COLUMNS, DETAIL_COLUMNS
@@ -35,8 +36,6 @@ from distinv.inventory.protocol.reasons import DELIVERY_CORRECTED
 from distinv.model import MAIN, Count, Question
 
 ImportKind: TypeAlias = Literal["items", "receive", "expect", "adjust", "set", "orders", "count"]
-LISTED_SHORTFALL = "listed_shortfall"
-"""The reason of the adjustment that books a negative figure of a stock list."""
 Stage: TypeAlias = Literal["waiting", "left"]
 WAITING: Final = "waiting"
 LEFT: Final = "left"
