@@ -1,6 +1,6 @@
 """Corrected files: the option `replaces`, and the question for those who forget it."""
 
-from datetime import timedelta
+from datetime import datetime, timedelta
 from random import Random
 from unittest.mock import Mock
 
@@ -97,6 +97,34 @@ def test_each_note_of_a_file_keeps_its_own_time(shop):
     shop.now.now_us += HOUR_US
     right = shop.deliver(DATED, f"{first},7,A,1 {second},8,B,1", replaces=wrong.import_id)
     assert spans_of(right) == spans
+
+
+TITLED = f"Delivery note of {{day}},\n{PLAIN}", "A,{quantity}"
+DELIVERED = f"Delivered on,{PLAIN}", "{day},A,{quantity}"
+
+
+@pytest.mark.parametrize(
+    ("form", "days_ago", "keeps_time"),
+    [
+        (TITLED, 4, True),  # Goods can arrive after the day on which their note was written.
+        (TITLED, 3, True),
+        (TITLED, 2, False),
+        (DELIVERED, 4, False),
+        (DELIVERED, 3, True),
+        (DELIVERED, 2, False),
+    ],
+)
+def test_replacement_keeps_a_time_that_its_date_allows(shop, form, days_ago, keeps_time):
+    def deliver(stated, quantity, **options):
+        headings, row = [part.format(day=stated, quantity=quantity) for part in form]
+        return shop.deliver(headings, row, **options)
+
+    arrived = datetime.fromisoformat(f"{day(shop, 3)} 10:00").astimezone()
+    wrong = deliver(day(shop, 3), 12, occurred_at=arrived)
+    deliver(day(shop, days_ago), 10, replaces=wrong.import_id)
+    entry = last_entry(shop)
+    assert (entry.occurred_at == arrived) == keeps_time
+    assert (read_mark(entry.note).document.since_us is None) == keeps_time
 
 
 def test_corrected_file_keeps_the_number_and_the_source(shop):

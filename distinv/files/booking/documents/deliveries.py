@@ -12,7 +12,7 @@ from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
 from distinv.api.history.latest import BriefEntry, brief_entries_since, full_entries, latest_entries
 from distinv.api.history.reading import archived_to, is_archived
-from distinv.files.booking.counts.moved import own_time_us
+from distinv.files.booking.counts.moved import own_time_us, span_of
 from distinv.files.booking.documents.attempts import (
     Attempt,
     attempts_of,
@@ -20,7 +20,7 @@ from distinv.files.booking.documents.attempts import (
     with_expired,
 )
 from distinv.files.booking.documents.corrected import FRESH_US, ComparedFile, ask_if_corrected
-from distinv.files.booking.documents.document import Moment, earliest_us, moment_of
+from distinv.files.booking.documents.document import Document, Moment, earliest_us, moment_of
 from distinv.files.booking.documents.plan import Plan, Shelf, split
 from distinv.files.booking.documents.rules import (
     RECENT_US,
@@ -124,8 +124,19 @@ class Deliveries:
             day = new.day
             if not day and len(by_day) == 1:
                 (day,) = by_day
+            undated = by_key.get((new.number, "")) or by_day.get("")
             if original := by_key.get((new.number, day)) or by_day.get(day):
                 plan.keep_span(new, original)
+            elif undated and self._covers(new, undated):
+                plan.keep_span(new, undated)
+
+    def _covers(self, new: Document, original: BookedRow) -> bool:
+        """Return whether a document's date allows the whole span of a booked row."""
+        _, row = new.rows[0]
+        own = span_of(self._table, row)
+        since_us = original.mark.document.since_us
+        start_us = original.moved_us if since_us is None else since_us
+        return own.is_of_a_day and own.start_us <= start_us and original.moved_us <= own.end_us
 
     async def choose(
         self, attempts: Sequence[Attempt], lines_by_batch: Sequence[Collection[int]], is_whole: bool
