@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from support.files.order_imports import WEEKS_US, OrderImportStore, counts
 
-from distinv.model import datetime_of
+from distinv.model import StatusCount, datetime_of
 
 pytestmark = pytest.mark.usefixtures("paid_at_till")
 
@@ -54,3 +54,14 @@ def test_order_is_recognized_under_another_answer_about_dates(shop, times):
 def test_shipping_date_is_not_an_unused_column(shop):
     report = shop.load("Order,SKU,Qty,Date shipped,Colour", f"1,A,2,{ago(shop, 3)},red")
     assert report.unused_columns == ("Colour",)
+
+
+def test_report_counts_the_lines_that_only_reserve_as_waiting(shop):
+    rows = f"1,A,2,completed,{ago(shop, 3)} 2,A,1,paid, 2,B,1,paid,"
+    rows += f" 3,A,1,paid,{ago(shop, 2)}"
+    report = shop.load("Order,SKU,Qty,Status,Date shipped", rows, statuses={"paid": "sold"})
+    assert report.statuses == (
+        StatusCount("paid", 2, "waiting"),
+        StatusCount("completed", 1, "sold"),
+        StatusCount("paid", 1, "sold"),
+    )

@@ -56,7 +56,7 @@ from distinv.files.booking.stock.kits import rows_of_parts
 from distinv.files.booking.stock.names import Problem, lacking_right
 from distinv.files.formats.cell_formats import is_total
 from distinv.files.questions import answer
-from distinv.files.reading.rows.import_rows import ImportRow, NothingToDo, Stage, key_of
+from distinv.files.reading.rows.import_rows import WAITING, ImportRow, NothingToDo, Stage, key_of
 from distinv.files.words import TOTALS, status_key
 from distinv.import_report import ImportReport
 from distinv.inventory.protocol.level_key import LevelKey
@@ -262,6 +262,8 @@ class OrderImport(Import):
                     order.rename(receipt.reference)
                     self.statuses.add_name(reference, receipt.reference)
                 self.shipping.place(order)
+                waiting = {row.line: row for row in order.of("sold") if row.stage == WAITING}
+                self.statuses.waiting.update(map(self.statuses.judge, waiting.values()))
                 if reference in self.tally.invalid_orders:
                     self._reject_wrong_names(order)
                     self.reject_order(order)

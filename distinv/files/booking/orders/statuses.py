@@ -100,6 +100,8 @@ class OrderStatuses:
         """The verdicts that replace those in `_verdicts`, unless a line needs no shipping."""
         self.uses: Counter[Verdict] = Counter()
         """The number of lines with each verdict, for the report."""
+        self.waiting: Counter[Verdict] = Counter()
+        """The number of those lines whose goods have not left yet."""
 
     def add(self, reference: str, values: Mapping[str, Any], place: Place, negative: bool) -> int:
         """Record a line, and return a number that it shares with all lines of the same statuses."""
@@ -231,10 +233,13 @@ class OrderStatuses:
         """Return the statuses of the judged lines for the report, the most frequent first."""
         lines: Counter[tuple[str, StatusMeaning | None]] = Counter()
         for verdict, count in self.uses.items():
+            waiting = min(count, self.waiting[verdict])
             for status in verdict.statuses:
                 # A status that decides nothing on its own is listed with the line's treatment.
                 meaning = _REPORTED.get(status.meaning) or _REPORTED.get(verdict.role)
-                lines[status.name, meaning] += count
+                lines[status.name, meaning] += count - waiting
+                lines[status.name, "waiting"] += waiting
+        lines = +lines  # This drops the counts of 0.
         counts = [StatusCount(name, count, meaning) for (name, meaning), count in lines.items()]
         counts.sort(key=lambda count: (-count.lines, count.status, count.meaning or ""))
         return tuple(counts)
