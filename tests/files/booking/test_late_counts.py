@@ -98,6 +98,14 @@ def test_retry_of_a_late_count_is_replayed_without_a_question(shop, delivery, fo
     assert send(idempotency_key="noon").seq == first.seq
 
 
+@pytest.mark.parametrize("file_name", ["tuesday.csv", ""])
+def test_question_of_a_late_count_names_the_file_or_else_the_import(shop, file_name):
+    note = shop.write("sku,quantity", "MUG,5")
+    report = shop.at(15).import_file(note, kind="receive", file_name=file_name)
+    question = question_of(single_count(shop.at(20)))
+    assert question.text.startswith(f"the goods from '{file_name or report.import_id}' ('MUG')")
+
+
 def test_goods_can_arrive_between_the_lines_of_a_stocktake(shop, delivery):
     count = shop.open_count()
     shop.record_count(count, {"MUG": 20}, occurred_at=hour(9))

@@ -138,10 +138,12 @@ class BookedSpans:
         shown = self._spans.shown
         times_us = sorted({self._count_time(row) for row in rows})
         skus = sorted({row.entry.sku for row in rows})
+        mark = rows[0].mark
         text = Message(
-            "the goods that were imported at {booked} ({skus}) are booked as of {moved}, but may "
-            "have moved before this count of {time}. If they moved partly before it, count these "
-            "items again",
+            "the goods from {file!r} ({skus}), imported at {booked}, are booked as of {moved}, but "
+            "may have moved before this count of {time}. If they moved partly before it, count "
+            "these items again",
+            file=mark.document.file.name or mark.import_id,
             moved=shown(rows[0].moved_us),
             booked=shown(rows[0].booked_us),
             skus=listed(skus, RECOUNTED_SKUS_SHOWN),
