@@ -12,16 +12,18 @@ from documents import DOCS, ROOT, table
 from distinv import InventoryStore
 
 ROWS = table(DOCS / "reference/files.md", ("Kind", "Asked if", "Answers"))
-_CONSTRUCTOR = re.compile(r"Question\(")
+_CONSTRUCTORS = "Question", "skip_or_book"
 
 
 def kinds_in(path: Path) -> Iterator[str]:
     """Yield the kind of each question that a module constructs."""
     source = path.read_text("utf-8")
-    if not _CONSTRUCTOR.search(source):
+    if not any(f"{name}(" in source for name in _CONSTRUCTORS):
         return
     nodes = list(ast.walk(ast.parse(source)))
     module = import_module(".".join(path.relative_to(ROOT).with_suffix("").parts))
+    helpers = [node for node in nodes if getattr(node, "name", "") == "skip_or_book"]
+    parameters = [node.args.args[0].arg for node in helpers if isinstance(node, ast.FunctionDef)]
 
     def values_of(expression: ast.expr) -> list[str]:
         match expression:
@@ -31,6 +33,8 @@ def kinds_in(path: Path) -> Iterator[str]:
                 return values_of(body) + values_of(orelse)
             case ast.Name(id=name) if name.isupper():
                 return [getattr(module, name)]
+            case ast.Name(id=name) if name in parameters:
+                return []  # The callers of `skip_or_book` state the kind.
             case ast.Name(id=name):
                 assignments = [node for node in nodes if isinstance(node, ast.Assign)]
                 (value,) = [
@@ -40,7 +44,7 @@ def kinds_in(path: Path) -> Iterator[str]:
         raise AssertionError(f"{path.name}:{expression.lineno}: cannot tell the question's kind")
 
     for node in nodes:
-        if isinstance(node, ast.Call) and ast.unparse(node.func).endswith("Question"):
+        if isinstance(node, ast.Call) and ast.unparse(node.func).endswith(_CONSTRUCTORS):
             yield from values_of(node.args[0])
 
 
