@@ -296,9 +296,10 @@ def _likelihood(rows: Sequence[CellRow], index: int, blank: Table) -> _Likelihoo
     """Rank a row. A title is narrower than the table, and is not directly followed by numbers."""
     row = rows[index]
     known_headings = len(positions_of(blank.options.columns or (), row.cells))
-    for role in blank.wanted.needed:
-        if any(matches(role, cell) for cell in row.cells):
-            known_headings += 1
+    if not _is_data(row, rows[:index]):  # A value such as `pcs` is also a known heading.
+        for role in blank.wanted.needed:
+            if any(matches(role, cell) for cell in row.cells):
+                known_headings += 1
     is_text = not _has_number(row)
     next_rows = rows[index + 1 : index + 3]
     is_above_numbers = is_text and bool(next_rows) and all(map(_has_number, next_rows))
@@ -310,6 +311,12 @@ def _likelihood(rows: Sequence[CellRow], index: int, blank: Table) -> _Likelihoo
         is_above_numbers=is_above_numbers,
         text_cells=_width(row) if is_text else 0,
     )
+
+
+def _is_data(row: CellRow, above: Sequence[CellRow]) -> bool:
+    """Return whether a row has a number, and is below a row of words that is at least as wide."""
+    widths = [_width(upper) for upper in above if not _has_number(upper)]
+    return _has_number(row) and _width(row) <= max(widths, default=0)
 
 
 def _filled_cells(row: CellRow) -> list[str]:
