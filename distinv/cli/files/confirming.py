@@ -1,5 +1,6 @@
 """The dialog in which a person at a terminal corrects and confirms the layout of a file."""
 
+import re
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
@@ -25,6 +26,7 @@ _SKIP = answer("skip these lines, and import the others", on_error="skip")
 _YES = ("y", "yes")
 _NO = ("n", "no")
 _QUIT = ("q", "quit")
+_ANSWER_CODE = re.compile(r"a\d+")
 
 
 class Unattended(Exception):
@@ -209,6 +211,9 @@ class Dialog:
             return None
         if name in self._offered:
             return self._offered[name].options
+        if _ANSWER_CODE.fullmatch(name):
+            say(f"There is no answer {name} now. The numbers change when the questions do.")
+            return None
         asked = [question for question in self._attempt.questions if question.kind == FIGURES_TIME]
         if name == "time" and asked:
             with suppress(ValueError, OverflowError):

@@ -182,3 +182,11 @@ def test_question_about_a_corrected_file_is_answered_with_replaces(shop, file, a
     status, shown = at_terminal("a2", "y", kind="receive")
     assert (status, on_hand(shop, "mesi")) == (0, 22)
     assert f"note: this file replaces import {wrong}" in shown
+
+
+@pytest.mark.slow
+def test_answer_that_is_not_offered_is_refused_in_one_line(file, at_terminal):
+    file.write_text("Ours,Stock\nkahvi,4\n")
+    _, shown = at_terminal("a9", "q")
+    assert "There is no answer a9 now." in shown
+    assert "Give a column a role" not in shown
