@@ -46,6 +46,13 @@ def test_shipping_status_decides_whether_an_order_waits(shop, tmp_path, statuses
     assert (shop.mugs, shop.available("MUG")) == (15, 15)
 
 
+@pytest.mark.parametrize("statuses", ["shipped,pending", "dispatched,processing", "versandt,offen"])
+def test_shipped_order_has_left_while_its_delivery_is_open(shop, tmp_path, statuses):
+    headings = "reference,sku,quantity,Status,Delivery status"
+    shop.import_file(write_lines(tmp_path, headings, f"1,MUG,5,{statuses}"), kind="orders")
+    assert shop.mugs == 15
+
+
 def test_layout_that_guessed_to_ignore_the_shipping_status_asks(shop, tmp_path):
     headings = "reference,sku,quantity,Status,Shipping status"
     path = write_lines(tmp_path, headings, "1,MUG,5,completed,unshipped")

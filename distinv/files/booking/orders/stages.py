@@ -57,7 +57,9 @@ def sign_of_line(verdict: Verdict, *, has_removal_rule: bool) -> Sign:
         return Sign.UNSHIPPED
     of_shipping = {sign_of(status) for status in verdict.statuses if _is_about_shipping(status)}
     if of_shipping & {Sign.UNSHIPPED, Sign.UNPAID} and Sign.SHIPPED not in own | of_shipping:
-        signs.discard(Sign.SHIPPED)  # An order can be "completed" and still "unfulfilled".
+        # A "completed" order can be "unfulfilled", but a "shipped" one has left in any case.
+        completed = words_for("status_completed").keys
+        signs = {sign_of(status) for status in verdict.statuses if status.key not in completed}
     return next((sign for sign in Sign if sign in signs), Sign.NONE)
 
 
