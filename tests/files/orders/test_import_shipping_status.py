@@ -53,6 +53,16 @@ def test_shipped_order_has_left_while_its_delivery_is_open(shop, tmp_path, statu
     assert shop.mugs == 15
 
 
+def test_failed_delivery_is_not_taken_for_a_failed_order(shop, tmp_path):
+    headings = "reference,sku,quantity,Status,Delivery status"
+    path = write_lines(tmp_path, headings, "1,MUG,5,shipped,failed")
+    (question,) = report_of(shop.import_file, path, kind="orders").questions
+    assert question.subject == "Delivery status: failed"
+    path = write_lines(tmp_path, headings, "1,MUG,5,shipped,failed", "2,MUG,1,failed,")
+    shop.import_file(path, kind="orders", statuses={question.subject: "sold"})
+    assert shop.mugs == 15
+
+
 def test_layout_that_guessed_to_ignore_the_shipping_status_asks(shop, tmp_path):
     headings = "reference,sku,quantity,Status,Shipping status"
     path = write_lines(tmp_path, headings, "1,MUG,5,completed,unshipped")

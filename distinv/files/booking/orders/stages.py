@@ -55,7 +55,7 @@ def sign_of_line(verdict: Verdict, *, has_removal_rule: bool) -> Sign:
     own = {sign_of(status) for status in own_statuses(verdict)}
     if Sign.UNSHIPPED in own and Sign.SHIPPED not in own and not has_removal_rule:
         return Sign.UNSHIPPED
-    of_shipping = {sign_of(status) for status in verdict.statuses if _is_about_shipping(status)}
+    of_shipping = {sign_of(each) for each in verdict.statuses if is_about_shipping(each.column)}
     if of_shipping & {Sign.UNSHIPPED, Sign.UNPAID} and Sign.SHIPPED not in own | of_shipping:
         # A "completed" order can be "unfulfilled", but a "shipped" one has left in any case.
         completed = words_for("status_completed").keys
@@ -98,5 +98,5 @@ def _is_about_payment(status: Status) -> bool:
     return words_for("topic_payment").occurs_in(status.column)
 
 
-def _is_about_shipping(status: Status) -> bool:
-    return words_for("heading_shipping_status").matches(status.column)
+def is_about_shipping(heading: str) -> bool:
+    return words_for("heading_shipping_status").matches(heading)

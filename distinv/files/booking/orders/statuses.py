@@ -13,6 +13,7 @@ from typing import Any
 from distinv._util.messages import Message
 from distinv.errors import InvalidRequest
 from distinv.files.booking.orders.removed_lines import RemovedLines
+from distinv.files.booking.orders.stages import is_about_shipping
 from distinv.files.booking.orders.verdicts import (
     ANY_DATE,
     LineFacts,
@@ -259,6 +260,9 @@ class OrderStatuses:
         full_name = f"{cell.heading}: {cell.text}"
         # The word alone is a clear name only if it occurs in exactly one column.
         is_clear = not is_flag and len(self._headings.get(word, ())) == 1
+        if meaning == "skip" and is_about_shipping(cell.heading):
+            meaning = None  # Unlike a failed payment, a failed delivery may have been a sale.
+            is_clear = False  # The answer must not apply to failed payments.
         answered = self._answers.get(full_name.casefold()) or self._answers.get(word)
         # "Cancelled" is the state of a sale, whereas "cancellation" is a type of line.
         is_unsold = meaning == "cancelled" and not is_cancellation(cell.text)
