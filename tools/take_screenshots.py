@@ -90,12 +90,12 @@ def take_work_pictures(camera: Camera, shop: InventoryClient) -> None:
         expect(page.locator("#draft-lines li")).to_have_count(3)
         expect(page.locator("[aria-busy=true]")).to_have_count(0)
 
-    with camera.picture("upload", "/ui/files", 900, 620) as page:
+    with camera.picture("upload", "/ui/files", 1000, 620) as page:
         page.locator("[name=kind][value=receive]").check()
         choose_file(page, "delivery.csv", DELIVERY)
         expect(page.get_by_role("button", name="Book the valid lines")).to_be_visible()
 
-    with camera.picture("web-shop", "/ui/web-shop", 900, 700) as page:
+    with camera.picture("web-shop", "/ui/web-shop", 1000, 700) as page:
         page.locator("[name=has_all_orders][value=yes]").check()
         choose_file(page, "inventory.csv", SHOPIFY_EXPORT)
         expect(page.get_by_role("link", name="Download the file")).to_be_visible()
