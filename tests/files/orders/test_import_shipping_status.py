@@ -63,6 +63,17 @@ def test_failed_delivery_is_not_taken_for_a_failed_order(shop, tmp_path):
     assert shop.mugs == 15
 
 
+@pytest.mark.parametrize(("answer", "available"), [("waiting", 15), ("cancel", 20)])
+def test_cancelled_delivery_of_a_live_order_asks(shop, tmp_path, answer, available):
+    headings = "reference,sku,quantity,Status,Delivery status"
+    lines = "1,MUG,5,processing,cancelled", "2,MUG,1,cancelled,cancelled"
+    path = write_lines(tmp_path, headings, *lines)
+    (question,) = report_of(shop.import_file, path, kind="orders").questions
+    assert question.subject == "Delivery status: cancelled"
+    shop.import_file(path, kind="orders", statuses={question.subject: answer})
+    assert (shop.mugs, shop.available("MUG")) == (20, available)
+
+
 def test_layout_that_guessed_to_ignore_the_shipping_status_asks(shop, tmp_path):
     headings = "reference,sku,quantity,Status,Shipping status"
     path = write_lines(tmp_path, headings, "1,MUG,5,completed,unshipped")

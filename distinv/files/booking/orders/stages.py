@@ -33,15 +33,15 @@ def sign_of(status: Status) -> Sign:
     is_shipped = key in words_for("status_picked", "status_returned").keys
     is_unshipped = key in words_for("status_unshipped").keys
     if status.answer == "shipped":
-        return Sign.GONE if is_paid or _is_about_payment(status) else Sign.SHIPPED
-    if is_paid or ((is_shipped or is_unshipped) and _is_about_payment(status)):
+        return Sign.GONE if is_paid or is_about_payment(status.column) else Sign.SHIPPED
+    if is_paid or ((is_shipped or is_unshipped) and is_about_payment(status.column)):
         return Sign.PAID
     if is_shipped:
         return Sign.SHIPPED
     if is_unshipped:
         return Sign.UNSHIPPED
     if key in words_for("status_open").keys:
-        is_about_goods = scope_of(status.column) == "line" and not _is_about_payment(status)
+        is_about_goods = scope_of(status.column) == "line" and not is_about_payment(status.column)
         return Sign.UNSHIPPED if is_about_goods else Sign.UNPAID
     return Sign.NONE
 
@@ -94,8 +94,8 @@ def paid_question(verdict: Verdict) -> Question:
     return status_question(status, text, labels)
 
 
-def _is_about_payment(status: Status) -> bool:
-    return words_for("topic_payment").occurs_in(status.column)
+def is_about_payment(heading: str) -> bool:
+    return words_for("topic_payment").occurs_in(heading)
 
 
 def is_about_shipping(heading: str) -> bool:

@@ -13,7 +13,7 @@ from typing import Any
 from distinv._util.messages import Message
 from distinv.errors import InvalidRequest
 from distinv.files.booking.orders.removed_lines import RemovedLines
-from distinv.files.booking.orders.stages import is_about_shipping
+from distinv.files.booking.orders.stages import is_about_payment, is_about_shipping
 from distinv.files.booking.orders.verdicts import (
     ANY_DATE,
     LineFacts,
@@ -209,6 +209,8 @@ class OrderStatuses:
         """Judge a line by its own statuses, and by those that it inherits from its order."""
         statuses = [self._status_of(cell) for cell in line.cells]
         statuses += self._inherited(line, order)
+        if not self._is_system and any(map(_is_live_order, statuses)):
+            statuses = list(map(_unknown_if_cancelled_delivery, statuses))
         has_return_type = any(status.meaning in ("return", "refund") for status in statuses)
         if has_return_type or line.is_negative:
             statuses = [self._on_return(status, line, has_return_type) for status in statuses]
@@ -388,6 +390,21 @@ class OrderStatuses:
                 elif self._status_of(cell).meaning in ("sold", "neutral"):
                     once.add(cell.heading)
         return once - repeated
+
+
+def _is_live_order(status: Status) -> bool:
+    """Return whether the order's own status says that it is sold or waits."""
+    is_own = not is_about_shipping(status.column) and not is_about_payment(status.column)
+    return is_own and _sold_if_waiting(status).meaning == "sold"
+
+
+def _unknown_if_cancelled_delivery(status: Status) -> Status:
+    """Ask about a live order's cancelled delivery, which may be just a voided parcel label."""
+    if status.meaning != "cancelled" or status.is_answered or not is_about_shipping(status.column):
+        return status
+    # With its heading in the name, the answer does not apply to cancelled orders.
+    heading = f"{status.column}: "
+    return status._replace(name=heading + status.name.removeprefix(heading), meaning=None)
 
 
 def _sold_if_waiting(status: Status) -> Status:
