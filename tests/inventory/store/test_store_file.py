@@ -4,6 +4,8 @@ import os
 import shutil
 import sqlite3
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from pathlib import Path
 from random import Random
 from threading import Thread
@@ -703,3 +705,12 @@ def test_store_serializes_calls_from_several_threads() -> None:
             thread.join()
         assert store.level("A").on_hand == 80
         assert store.machine.problems() == []
+
+
+def test_private_copy_can_be_collected_in_another_thread(tmp_path: Path) -> None:
+    machine = StateMachine(str(tmp_path / "copy"), is_private=True)
+    machine.close()
+    with ThreadPoolExecutor(1) as thread:
+        thread.submit(machine.abandon).result()  # The garbage collector closes it again.
+    with closing(StateMachine(str(tmp_path / "copy"))) as reopened:
+        assert reopened.seq == 0
