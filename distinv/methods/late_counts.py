@@ -39,12 +39,19 @@ async def send_with_checked_reversals(
     backend: Backend, call: Call[Receipt], timeout: Timeout
 ) -> Receipt:
     """Like `send_checked`, for a command that may have reversals. Its counts are not checked."""
-    for index, operation in enumerate(call.operations):
-        if isinstance(operation, _REVERSALS) and _may_read(backend):
-            try:
-                await _check_reversal(TimedBackend(backend, timeout), call, index, operation)
-            except DistinvError as error:
-                raise backend.error_before_sending(call.idempotency_key, error) from None
+    reversals = {
+        index: operation
+        for index, operation in enumerate(call.operations)
+        if isinstance(operation, _REVERSALS)
+    }
+    if reversals and _may_read(backend):
+        try:
+            await TimedBackend(backend, timeout).run_each(
+                lambda timed, index: _check_reversal(timed, call, index, reversals[index]),
+                reversals,
+            )
+        except DistinvError as error:
+            raise backend.error_before_sending(call.idempotency_key, error) from None
     return await send(backend, call, timeout)
 
 
