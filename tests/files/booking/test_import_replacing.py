@@ -339,3 +339,20 @@ def test_consecutive_notes_are_screened_with_one_query(shop, monkeypatch, sales_
     for number in range(1, 7):  # Each note is still found as the original of a correction.
         with pytest.raises(AnswerNeeded, match="may be a correction"):
             shop.deliver(NOTE, f"9,A,{number} 9,B,{number}")
+
+
+def test_late_correction_of_a_number_asks_if_the_day_is_the_same(shop):
+    headings = f"Delivered on,Delivery note,{PLAIN}"
+    delivered = day(shop, 1)
+    shop.deliver(headings, f"{delivered},7,A,120")
+    shop.now.now_us += 3 * DAY_US
+    shop.answer(headings, f"{delivered},9,A,120", "book the difference")
+    assert shop.received() == [120, 0, 0]
+
+
+def test_late_correction_under_an_order_number_asks_if_the_day_is_the_same(shop):
+    headings = f"Delivered on {day(shop, 1)},,\nPO,{PLAIN}"
+    shop.deliver(headings, "7,A,100 7,B,60")
+    shop.now.now_us += 3 * DAY_US
+    shop.answer(headings, "7,A,10 7,B,6", "book the difference")
+    assert shop.received() == [10, 6, 0]

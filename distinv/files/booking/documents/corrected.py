@@ -91,10 +91,11 @@ def _may_correct(file: ComparedFile, booked: Sequence[BookedDocument], rules: Ru
     if numbers.differ and days.differ:
         return False
     is_of_order = rules.numbers == "orders" or rules.has_order_dates  # It can arrive in parts.
-    shares_key = (numbers.are_shared or days.are_shared) and not is_of_order
+    shares_number = numbers.are_shared and not is_of_order
+    shares_day = days.are_shared and not rules.has_order_dates
     latest = booked[-1].latest
     is_fresh = latest.booked_us >= rules.now_us - FRESH_US
-    if not shares_key and not is_fresh:
+    if not (shares_number or shares_day or is_fresh):
         return False
     totals = total_of(documents)
     booked_totals = total_of(booked)

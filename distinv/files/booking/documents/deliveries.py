@@ -63,7 +63,7 @@ class _Leads:
     """The start of the search for unnumbered notes."""
     seqs: set[int] = Factory(set)
     """The batches of release 1.1, which gave unnumbered rows no reference."""
-    fresh: dict[int, int] = Factory(dict)
+    near: dict[int, int] = Factory(dict)
     """The time of each batch, by seq, in which the file may correct a note of another number."""
 
 
@@ -285,7 +285,7 @@ class Deliveries:
         entries = await entries_of(backend, [*_by_reference(leads.numbers), *by_seq])
         screen = self._screen_for(entries, attempts)
         if not backend.is_partitioned:  # Each partition has its own seqs.
-            numbers = await screen.numbers_in(backend, leads.fresh, entries)
+            numbers = await screen.numbers_in(backend, leads.near, entries)
             entries += await entries_of(backend, _by_reference(numbers - leads.numbers))
         unnumbered: list[BriefEntry] = []
         for cluster in dict.fromkeys(map(backend.cluster_of, self._skus)):
@@ -299,6 +299,7 @@ class Deliveries:
         """Work out from the file and the sampled entries where to search the ledger."""
         unnumbered = [new for new in self._all_documents if not new.number]
         versions = {new.version for new in unnumbered}
+        days = {new.day for new in self._all_documents if new.day}
         leads = _Leads(
             numbers={new.number for new in self._all_documents if new.number},
             since_us=min(self._now_us - RECENT_US, earliest_us(unnumbered) or self._now_us),
@@ -316,8 +317,9 @@ class Deliveries:
                 leads.numbers.add(entry.reference)
             is_searched = entry.reference in leads.numbers or entry.reference == UNNUMBERED
             has_other_notes = not is_searched or mark.document.file.documents != 1
-            if has_other_notes and booked_us >= self._now_us - FRESH_US:
-                leads.fresh[entry.seq] = booked_us
+            is_near = mark.document.key in days or booked_us >= self._now_us - FRESH_US
+            if has_other_notes and is_near:
+                leads.near[entry.seq] = booked_us
         return leads
 
     def _screen_for(self, found: Iterable[LedgerEntry], attempts: Iterable[Attempt]) -> Screen:
