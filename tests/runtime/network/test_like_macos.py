@@ -136,7 +136,9 @@ async def test_keyless_servers_and_client_find_each_other_and_sync_fully(mac, tm
                     tasks.start_soon(client.put_item, sku)
             mac.full_syncs.clear()
             await client.receive(dict.fromkeys(skus, 1))
-            synced = {Path(each).relative_to(tmp_path).parts[0] for each in mac.full_syncs}
+            # The client may save its list of servers meanwhile, in another folder.
+            paths = [path for path in map(Path, mac.full_syncs) if path.is_relative_to(tmp_path)]
+            synced = {path.relative_to(tmp_path).parts[0] for path in paths}
     assert len(synced) >= 2
     assert (mac.plain_syncs, mac.oversized, mac.hosts) == (0, 0, {"127.0.0.1", "::1"})
 
