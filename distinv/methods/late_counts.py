@@ -45,11 +45,13 @@ async def send_with_checked_reversals(
         if isinstance(operation, _REVERSALS)
     }
     if reversals and _may_read(backend):
+        skus = dict(call.receipt_skus)
+
+        async def check(timed: Backend, index: int) -> None:
+            await _check_reversal(timed, call, reversals[index], skus.get(index))
+
         try:
-            await TimedBackend(backend, timeout).run_each(
-                lambda timed, index: _check_reversal(timed, call, index, reversals[index]),
-                reversals,
-            )
+            await TimedBackend(backend, timeout).run_each(check, reversals)
         except DistinvError as error:
             raise backend.error_before_sending(call.idempotency_key, error) from None
     return await send(backend, call, timeout)
@@ -131,13 +133,16 @@ async def _all_skus_with_spans(cluster: Backend, since_us: int) -> set[str]:
 
 
 async def _check_reversal(
-    backend: Backend, call: Call[Receipt], index: int, reversal: Reverse | ReverseLines
+    backend: Backend, call: Call[Receipt], reversal: Reverse | ReverseLines, sku: str | None
 ) -> None:
-    """Raise InvalidRequest for the correction of a row that has been moved before a count."""
+    """Raise InvalidRequest for the correction of a row that has been moved before a count.
+
+    `sku` is an item of the reversed receipt, and selects its partition.
+    """
     is_elsewhere = isinstance(reversal, ReverseLines) and reversal.is_elsewhere
     if is_elsewhere or meaning_of(reversal.about.reason) == RETURNED:
         return  # The goods move now, whenever the row's goods have moved.
-    if sku := dict(call.receipt_skus).get(index):
+    if sku:
         backend = backend.cluster_of(sku)
     if backend.is_partitioned:
         return  # The command will be rejected, because each partition has its own seqs.
