@@ -104,6 +104,27 @@ def test_saved_opening_hours_settle_a_count_outside_them(shop, counted_at, count
     assert shop.mugs == 15
 
 
+def test_count_at_closing_time_precedes_the_next_undated_report(shop):
+    options = {"unnumbered_sales": True, "hours": "09:00-18:00"}
+    shop.at(18).count_mugs(15)
+    shop.at(22).load("orders", "sku,quantity\nMUG,5\n", **options)
+    shop.at(24 + 22).load("orders", "sku,quantity\nMUG,3\n", **options)
+    assert shop.mugs == 12
+
+
+@pytest.mark.parametrize(
+    ("imported_at", "counted", "hours"), [(22, 15, "08:00-22:00"), (8.5, 12, "09:00-24:00")]
+)
+def test_offered_hours_settle_a_morning_count_between_undated_reports(
+    shop, imported_at, counted, hours
+):
+    options = {"unnumbered_sales": True}
+    shop.at(imported_at).load("orders", "sku,quantity\nMUG,5\n", **options)
+    shop.at(24 + 8).count_mugs(counted)
+    shop.at(24 + imported_at).answer(hours, "orders", "sku,quantity\nMUG,3\n", **options)
+    assert shop.mugs == 12
+
+
 def test_count_during_the_opening_hours_still_asks(shop):
     shop.at(12).count_mugs(20)
     shop.at(22).answer("them after", "orders", DAYS_SALES, hours="09:00-18:00")

@@ -4,7 +4,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 from functools import partial
-from itertools import chain, pairwise
+from itertools import chain, pairwise, product
 from math import ceil
 from typing import Any, TypeAlias
 
@@ -345,18 +345,34 @@ class MovementCheck:
     def _hours(self, span: Span, times_us: Sequence[int]) -> Iterator[Answer]:
         """Offer the longest opening hours that would settle the question, and the next ones."""
         spans = self._spans
-        usual = spans.hours or OpeningHours(timedelta(0), 24 * _HOUR)
-        first = self._time_of_day(times_us[0])
-        last = self._time_of_day(times_us[-1])
-        closed = usual._replace(closing=min(usual.closing, first // _HOUR * _HOUR))
-        unopened = usual._replace(opening=max(usual.opening, ceil(last / _HOUR) * _HOUR))
-        for hours in closed, unopened:
+        settling: list[OpeningHours] = []
+        for hours in self._possible_hours(span, times_us):
+            if any(longer.includes(hours) for longer in settling):
+                continue
             trimmed = hours.trim(span, spans.now_us, spans.zone)
-            if hours.opening < hours.closing and not any(map(trimmed.contains, times_us)):
-                label = Message(
-                    "assume that such goods only ever move at {hours}", hours=str(hours)
-                )
-                yield answer(label, hours=str(hours))
+            if not any(map(trimmed.contains, times_us)):
+                settling.append(hours)
+        for hours in settling:
+            label = Message("assume that such goods only ever move at {hours}", hours=str(hours))
+            yield answer(label, hours=str(hours))
+
+    def _possible_hours(self, span: Span, times_us: Sequence[int]) -> Iterator[OpeningHours]:
+        """Yield parts of the saved hours, each before any shorter one that it includes.
+
+        A shop may open after the counts, or after this morning's import. It may close before the
+        counts, or before the previous evening's import, with which the span begins.
+        """
+        usual = self._spans.hours or OpeningHours(timedelta(0), 24 * _HOUR)
+        openings = {usual.opening}
+        for time_us in times_us[-1], self._spans.now_us:
+            openings.add(ceil(self._time_of_day(time_us) / _HOUR) * _HOUR)
+        closings = {usual.closing}
+        for time_us in times_us[0], span.start_us:
+            closings.add(self._time_of_day(time_us) // _HOUR * _HOUR)
+        for opening, closing in product(sorted(openings), sorted(closings, reverse=True)):
+            hours = OpeningHours(opening, closing)
+            if opening < closing and usual.includes(hours):
+                yield hours
 
     def _time_of_day(self, time_us: int) -> timedelta:
         local = datetime_of(time_us).astimezone(self._spans.zone)

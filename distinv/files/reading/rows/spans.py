@@ -90,6 +90,9 @@ class OpeningHours(NamedTuple):
         minutes = [each // timedelta(minutes=1) for each in self]
         return "-".join([f"{each // 60:02}:{each % 60:02}" for each in minutes])
 
+    def includes(self, other: OpeningHours) -> bool:
+        return self.opening <= other.opening and other.closing <= self.closing
+
     def trim(self, span: Span, now_us: int, zone: tzinfo | None) -> Span:
         """Cut the closed hours from both ends of a span, unless that would leave nothing."""
         start_us = span.start_us
@@ -100,8 +103,7 @@ class OpeningHours(NamedTuple):
         latest_us = min(span.end_us, now_us)
         today = self._on_day_of(latest_us, 0, zone)
         day = today if latest_us > today.start_us else self._on_day_of(latest_us, -1, zone)
-        # A count at closing time follows the day's goods.
-        end_us = day.end_us - 1 if day.end_us <= latest_us else span.end_us
+        end_us = day.end_us if day.end_us < latest_us else span.end_us
         if start_us > min(end_us, now_us):
             return span
         return Span(start_us, end_us, span.name)
@@ -110,7 +112,8 @@ class OpeningHours(NamedTuple):
         day = datetime_of(time_us).astimezone(zone).date() + timedelta(days=days_later)
         midnight = datetime(day.year, day.month, day.day, tzinfo=zone)
         opening_s, closing_s = [int((midnight + each).timestamp()) for each in self]
-        return Span(opening_s * SECOND, closing_s * SECOND)
+        # The span ends just before closing time, so that a count at that time follows its goods.
+        return Span(opening_s * SECOND, closing_s * SECOND - 1)
 
 
 def answered_span(text: str) -> Span:
