@@ -241,6 +241,8 @@ def third_scripted_log(protocol: int) -> list[Entry]:
         run(calls.ship({"B": 1}, reference="1002", reason="damaged"))
         run(calls.take_back("1001", {"B": 1}))
         run(calls.take_back("1002"))
+        run(calls.receive({"B": 1}, reference="1001", reason="returned"))
+        run(calls.take_back("1001"))
         run(calls.expect({"A": 50, "B": 5}, reference="PO-1", supplier="Clay Works"))
         run(calls.backorder({"A": 1_000}, at_most="incoming"))
         delivery = run(calls.receive({"A": 30}, reference="PO-1"))
@@ -250,6 +252,10 @@ def third_scripted_log(protocol: int) -> list[Entry]:
         run(calls.receive({"A": 11}, against="truck-1"))
         run(calls.close_incoming("truck-1", goods="lost"))
         run(calls.set_reorder_point("A", 5, location="branch", up_to=20, multiple=6))
+        run(calls.execute([calls.put_item("POT"), calls.expect({"POT": 5}, reference="PO-2")]))
+        run(calls.receive({"POT": 5}, against="PO-2"))
+        run(calls.execute([calls.ship({"POT": 5}), calls.put_item("POT", unit="kg")]))
+        run(calls.expect({"POT": 8}, reference="PO-2", update=True))
     log.machine.close()
     return log.entries
 

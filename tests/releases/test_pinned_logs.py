@@ -15,7 +15,7 @@ from pinned_logs import load, logs_to_pin, random_log
 from released import LATEST, RELEASES, extract
 
 from distinv.errors import StoreDamaged
-from distinv.inventory.apply import holds
+from distinv.inventory.apply import holds, incoming
 from distinv.inventory.protocol.operations.reservations import hash_of_lines
 from distinv.wire.versions import NEWEST_PROTOCOL, Since
 
@@ -80,6 +80,12 @@ UNRELEASED_BROKEN_RULES = {
         11,
         "apply.returns._returns_of_others",
         lambda *_: Counter(),
+    ),
+    "a received return is not taken back": (11, "apply.returns._received_for", lambda *_: set()),
+    "received units keep their unit": (
+        11,
+        "apply.incoming._line_in_current_unit",
+        lambda row, item: row.lines.get(item.sku, incoming.NO_LINE),
     ),
 }
 """The same for the unreleased protocol."""

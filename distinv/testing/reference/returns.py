@@ -25,11 +25,16 @@ _NO_SALE_REASONS = ("damaged", "expired", "shrinkage", "own use", "transfer", "r
 
 
 def draw_shipments(draw: Draw) -> list[Operation]:
-    """Draw one or two sales for a few orders, which thus share commands and get several parcels."""
+    """Draw one or two sales for a few orders, which thus share commands and get several parcels.
+
+    Sometimes, goods are also received as a return of such an order.
+    """
     sales: list[Operation] = []
     for _ in range(draw.one(1, 1, 2)):
         order = draw.one("order", "order-2")
         sales.append(("purchase", draw.order() | {"reference": order, "happened": True}))
+    if draw.one(True, False, False, False):
+        sales.append(("receive", draw.order() | {"reference": order, "reason": "returned"}))
     return sales
 
 
@@ -62,7 +67,7 @@ def take_back(
         parts = in_parts(state, lines, by_sku(left), knows_kits=True)
         wanted = Counter(placed(sums(parts, NO_LOCATION), left, MAIN))
         check_within(wanted, left)
-    elif _has_archived_parcel(state, order):
+    elif _has_archived_parcel(state, order) or _may_be_back(state, order, parcels):
         raise Rejection("rejected")
     elif not (wanted := left):
         raise Rejection("quantity_exceeded", shortages=[])
@@ -127,6 +132,18 @@ def _charged(state: State, seq: int, order: str, part: Part) -> int:
 
 def _total(parcels: dict[int, Counter[LevelKey]]) -> Counter[LevelKey]:
     return sum(parcels.values(), Counter())
+
+
+def _may_be_back(state: State, order: str, parcels: dict[int, Counter[LevelKey]]) -> bool:
+    """Return whether an item that is left of a parcel has since been received as a return."""
+    for seq, effects in state.history.items():
+        shipped = {sku for earlier in parcels if earlier < seq for sku, _ in parcels[earlier]}
+        for entry in effects.entries:
+            is_receipt = entry["kind"] in ("receive", "adjust") and entry["delta"] > 0
+            is_return = entry["reference"] == order and entry["reason"].lower() == "returned"
+            if is_receipt and is_return and entry["sku"] in shipped:
+                return True
+    return False
 
 
 def _has_archived_parcel(state: State, order: str) -> bool:

@@ -254,6 +254,27 @@ def test_order_without_shipments_is_not_found(shop: CheckedStore) -> None:
         shop.take_back("1001")
 
 
+@pytest.mark.parametrize("method", ["receive", "adjust"])
+def test_whole_order_is_refused_after_goods_were_put_back_for_it(
+    shop: CheckedStore, parcels: list[int], method: str
+) -> None:
+    goods = ({"A": 2},) if method == "receive" else ("A", 2)
+    getattr(shop, method)(*goods, reason="Returned", reference="1001")
+    with pytest.raises(Rejected, match="'A' was received as a return of order '1001'"):
+        shop.take_back("1001")
+    shop.take_back("1001", {"A": 3, "B": 1})
+    assert sum(stock(shop).values()) == 17
+
+
+def test_receipts_of_other_goods_leave_an_order_whole(shop: CheckedStore) -> None:
+    shop.receive({"A": 1}, reason="returned", reference="1001")  # It precedes the shipment.
+    shop.ship({"A": 3}, reference="1001")
+    shop.receive({"A": 4}, reference="1001")  # A purchase order has the same number.
+    shop.receive({"B": 1}, reason="returned", reference="1001")
+    shop.adjust("A", -1, reason="returned", reference="1001")
+    assert taken(shop, "1001") == 3
+
+
 def test_archive_leaves_only_the_later_parcels() -> None:
     with TillLog(keys_kept_us=0) as log:
         log.stock(A=20)
