@@ -125,6 +125,13 @@ def test_offered_hours_settle_a_morning_count_between_undated_reports(
     assert shop.mugs == 12
 
 
+def test_evening_import_offers_no_hours_that_begin_with_it(shop):
+    shop.at(8).count_mugs(20)
+    question = shop.at(22).question("orders", "sku,quantity\nMUG,3\n", unnumbered_sales=True)
+    offered = [each.options["hours"] for each in question.answers if "hours" in each.options]
+    assert offered == ["00:00-08:00"]
+
+
 def test_count_during_the_opening_hours_still_asks(shop):
     shop.at(12).count_mugs(20)
     shop.at(22).answer("them after", "orders", DAYS_SALES, hours="09:00-18:00")

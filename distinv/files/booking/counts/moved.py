@@ -33,6 +33,7 @@ from distinv.files.reading.rows.spans import (
     DAY_US,
     NEW_RETURNS,
     OPEN,
+    OPEN_START,
     ORDER_OF,
     PARTLY,
     RETURN_OF,
@@ -62,6 +63,7 @@ _SEARCHED_ENTRIES = 100
 _SKUS_SHOWN = 5
 RECOUNTED_SKUS_SHOWN = 100
 _HOUR = timedelta(hours=1)
+_NOON = 12 * _HOUR
 
 Movements: TypeAlias = Callable[[], Iterable[Sequence[ImportRow]]]
 """Yields the rows that are still to be booked. Those of one order come together."""
@@ -363,16 +365,22 @@ class MovementCheck:
         counts, or before the previous evening's import, with which the span begins.
         """
         usual = self._spans.hours or OpeningHours(timedelta(0), 24 * _HOUR)
-        openings = {usual.opening}
-        for time_us in times_us[-1], self._spans.now_us:
-            openings.add(ceil(self._time_of_day(time_us) / _HOUR) * _HOUR)
-        closings = {usual.closing}
-        for time_us in times_us[0], span.start_us:
-            closings.add(self._time_of_day(time_us) // _HOUR * _HOUR)
+        openings = {usual.opening, self._next_hour(times_us[-1])}
+        if self._time_of_day(self._spans.now_us) < _NOON:
+            openings.add(self._next_hour(self._spans.now_us))
+        closings = {usual.closing, self._previous_hour(times_us[0])}
+        if span.start_us != OPEN_START and self._time_of_day(span.start_us) >= _NOON:
+            closings.add(self._previous_hour(span.start_us))
         for opening, closing in product(sorted(openings), sorted(closings, reverse=True)):
             hours = OpeningHours(opening, closing)
             if opening < closing and usual.includes(hours):
                 yield hours
+
+    def _next_hour(self, time_us: int) -> timedelta:
+        return ceil(self._time_of_day(time_us) / _HOUR) * _HOUR
+
+    def _previous_hour(self, time_us: int) -> timedelta:
+        return self._time_of_day(time_us) // _HOUR * _HOUR
 
     def _time_of_day(self, time_us: int) -> timedelta:
         local = datetime_of(time_us).astimezone(self._spans.zone)
