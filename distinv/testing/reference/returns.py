@@ -22,6 +22,7 @@ from distinv.testing.reference.rows import Row
 from distinv.testing.reference.state import Effects, State
 
 _NO_SALE_REASONS = ("damaged", "expired", "shrinkage", "own use", "transfer", "returned")
+_PUT_BACK_REASONS = ("returned", "cancelled", "canceled")
 
 
 def draw_shipments(draw: Draw) -> list[Operation]:
@@ -67,7 +68,7 @@ def take_back(
         parts = in_parts(state, lines, by_sku(left), knows_kits=True)
         wanted = Counter(placed(sums(parts, NO_LOCATION), left, MAIN))
         check_within(wanted, left)
-    elif _has_archived_parcel(state, order) or _may_be_back(state, order, parcels):
+    elif _has_archived_parcel(state, order) or _may_be_back(state, order, left):
         raise Rejection("rejected")
     elif not (wanted := left):
         raise Rejection("quantity_exceeded", shortages=[])
@@ -134,13 +135,13 @@ def _total(parcels: dict[int, Counter[LevelKey]]) -> Counter[LevelKey]:
     return sum(parcels.values(), Counter())
 
 
-def _may_be_back(state: State, order: str, parcels: dict[int, Counter[LevelKey]]) -> bool:
-    """Return whether an item that is left of a parcel has since been received as a return."""
-    for seq, effects in state.history.items():
-        shipped = {sku for earlier in parcels if earlier < seq for sku, _ in parcels[earlier]}
+def _may_be_back(state: State, order: str, left: Counter[LevelKey]) -> bool:
+    """Return whether an item that is left of an order has also been received as its return."""
+    shipped = {sku for sku, _ in left}
+    for effects in state.history.values():
         for entry in effects.entries:
             is_receipt = entry["kind"] in ("receive", "adjust") and entry["delta"] > 0
-            is_return = entry["reference"] == order and entry["reason"].lower() == "returned"
+            is_return = entry["reference"] == order and entry["reason"].lower() in _PUT_BACK_REASONS
             if is_receipt and is_return and entry["sku"] in shipped:
                 return True
     return False

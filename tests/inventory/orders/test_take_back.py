@@ -266,8 +266,21 @@ def test_whole_order_is_refused_after_goods_were_put_back_for_it(
     assert sum(stock(shop).values()) == 17
 
 
+@pytest.mark.parametrize("reason", ["returned", "cancelled"])
+def test_receipt_counts_before_a_late_sale_and_in_the_command_of_a_sale(
+    shop: CheckedStore, reason: str
+) -> None:
+    shop.receive({"A": 3}, reason=reason, reference="1001")
+    shop.ship({"A": 3}, reference="1001")
+    with pytest.raises(Rejected, match="received as a return"):
+        shop.take_back("1001")
+    receipt = calls.receive({"A": 3}, reason=reason, reference="1002")
+    shop.execute([calls.ship({"A": 3}, reference="1002"), receipt])
+    with pytest.raises(Rejected, match="received as a return"):
+        shop.take_back("1002")
+
+
 def test_receipts_of_other_goods_leave_an_order_whole(shop: CheckedStore) -> None:
-    shop.receive({"A": 1}, reason="returned", reference="1001")  # It precedes the shipment.
     shop.ship({"A": 3}, reference="1001")
     shop.receive({"A": 4}, reference="1001")  # A purchase order has the same number.
     shop.receive({"B": 1}, reason="returned", reference="1001")
