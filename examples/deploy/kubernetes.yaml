@@ -58,7 +58,7 @@ spec:
             defaultMode: 288  # 0440
       containers:
         - name: distinv
-          image: distinv:2.0.0
+          image: distinv:3.0.0
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -144,7 +144,7 @@ spec:
             defaultMode: 288  # 0440
       containers:
         - name: distinv
-          image: distinv:2.0.0
+          image: distinv:3.0.0
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

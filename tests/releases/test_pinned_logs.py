@@ -30,12 +30,11 @@ RULES = [
     "REPORTED_MOVES",
     *("COMMAND_HASHES", "LASTING_KEYS", "COUNT_PARTS"),
     *("ABSORBING_OVERWRITES", "REASON_AFTER_COUNT", "RECOVERY_SIGNALS"),
-]
-"""The features that change what the pinned logs store, before their protocol and from it on."""
-UNRELEASED_RULES = [
     *("TRANSFERS_SPARE_BACKORDERS", "NO_FUTURE_ARRIVALS"),
     *("CORRECTED_KITS", "UNPACKED_RETURNS", "ONE_OPEN_LINE"),
 ]
+"""The features that change what the pinned logs store, before their protocol and from it on."""
+UNRELEASED_RULES = []
 """The same for the unreleased protocol, which has no pinned log yet."""
 
 
@@ -69,12 +68,6 @@ BROKEN_RULES = {
         lambda _: hash_of_lines([("A", "main", 2)]),
     ),
     "a key belongs to its credential": (10, "apply.execution.has_shared_key", lambda _: True),
-}
-"""Rules that come with an operation, and so never consult `Since`.
-
-Each has its protocol, a name in `distinv.inventory`, and a value for that name that breaks it.
-"""
-UNRELEASED_BROKEN_RULES = {
     "a write-off is no shipment": (11, "apply.returns.meaning_of", lambda _: ""),
     "a return counts for its own order": (
         11,
@@ -88,6 +81,11 @@ UNRELEASED_BROKEN_RULES = {
         lambda row, item: row.lines.get(item.sku, incoming.NO_LINE),
     ),
 }
+"""Rules that come with an operation, and so never consult `Since`.
+
+Each has its protocol, a name in `distinv.inventory`, and a value for that name that breaks it.
+"""
+UNRELEASED_BROKEN_RULES = {}
 """The same for the unreleased protocol."""
 
 
