@@ -111,11 +111,12 @@ class Shop:
         assert len(report.errors) == text.count(f",{UNREADABLE}\n"), report.errors
         if len(self.owner.asked) > asked_before and not may_ask:
             self._add_fault("a file with times that repeats nothing was asked about")
+        is_forgotten = corrected and not paper.uses_replaces
+        affected = [*goods, *paper.facts.corrects.goods] if is_forgotten else goods
         if self._has_twin(paper):
-            self._limits |= {each.sku: "the very same note within 12 hours" for each in goods}
-        if corrected and not paper.uses_replaces and self._is_late_without_key(paper):
-            wrong_goods = [*goods, *paper.facts.corrects.goods]
-            self._limits |= {each.sku: FORGOTTEN for each in wrong_goods}
+            self._limits |= {each.sku: "the very same note within 12 hours" for each in affected}
+        if is_forgotten and self._is_late_without_key(paper):
+            self._limits |= {each.sku: FORGOTTEN for each in affected}
         self._entered.append(paper)
 
     def _is_late_without_key(self, correction: Paper) -> bool:
