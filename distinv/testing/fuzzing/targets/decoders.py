@@ -302,7 +302,10 @@ _READERS: tuple[Call[Any] | PreparedQuery[Any] | _WatchReader, ...] = (
 
 
 def read_everything(data: bytes) -> None:
-    """Decode `data` as the result of every command and query. Raise DistinvError if all fail."""
+    """Decode `data` as the result of every command and query. Raise DistinvError if all fail.
+
+    Pass it without unknown fields. Otherwise, each of over a hundred readers would skip them again.
+    """
     read, rejection = 0, DistinvError("no decoder was tried")
     for reader in _READERS:
         try:
@@ -316,14 +319,16 @@ def read_everything(data: bytes) -> None:
 
 def _outcome(data: bytes) -> None:
     outcome = decode_outcome(data)
-    assert decode_outcome(encode_outcome(outcome)) == outcome
-    read_everything(data)
+    known = encode_outcome(outcome)
+    assert decode_outcome(known) == outcome
+    read_everything(known)
 
 
 def _answer(data: bytes) -> None:
     answer = queries.decode_query_result(data)
-    assert queries.decode_query_result(queries.encode_query_result(answer)) == answer
-    read_everything(data)
+    known = queries.encode_query_result(answer)
+    assert queries.decode_query_result(known) == answer
+    read_everything(known)
 
 
 TARGETS = (
