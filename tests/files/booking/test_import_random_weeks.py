@@ -257,6 +257,14 @@ def test_truthful_answers_give_the_stock_on_the_shelf(seed, tmp_path):
 
 
 @pytest.mark.slow
+def test_mistake_of_a_replaced_and_counted_note_can_recur(tmp_path):
+    shop = Shop(9500160, tmp_path)
+    shop.run()
+    assert "after_undo" in [question.kind for question in shop.owner.asked]
+    assert not shop.faults
+
+
+@pytest.mark.slow
 @pytest.mark.skipif(not FRESH_WEEKS, reason="DISTINV_IMPORT_WEEKS is not set")
 def test_fresh_weeks_have_few_wrong_items_and_few_questions(tmp_path):
     first_seed = int(os.environ.get("DISTINV_IMPORT_SEED") or randrange(10**6, 10**9))

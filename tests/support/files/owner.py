@@ -110,6 +110,7 @@ class Owner:
         self.imports: list[PastImport] = []
         self.layouts = {}
         self.answerers: dict[str, Callable[[Case], Answer | None]] = {
+            "after_undo": self._whether_undone_goods,
             "came_back": self._whether_back,
             "changed_order": self._why_number_recurs,
             "count_included": self._whether_counted,
@@ -271,6 +272,11 @@ class Owner:
         if is_first_file and case.offered("source"):
             return _naming_the_till(case)
         return case.answer_with(daily_numbers=facts.has_daily_numbers)
+
+    def _whether_undone_goods(self, case: Case) -> Answer | None:
+        """A new note of a standing order can have the same mistake as one that was replaced."""
+        are_further_goods = bool(self._not_booked(case.facts.goods))
+        return case.answer_with(after_undo="all" if are_further_goods else "rest")
 
     def _whether_booked(self, case: Case) -> Answer | None:
         name = case.question.subject
