@@ -18,7 +18,7 @@ def test_older_client_gets_a_version_mismatch() -> None:
     endpoint._context = evolve(endpoint._context, speaks=RELEASE_1_1)
     error = cluster.ends(cluster.till.submit(calls.put_item("mug"))).error
     assert isinstance(error, VersionMismatch)
-    assert "the peer supports protocol versions 10 to 11" in str(error)
+    assert "the peer supports protocol versions 10 to 12" in str(error)
     assert cluster.leader.machine.seq == 0
 
 
