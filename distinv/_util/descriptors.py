@@ -1,10 +1,12 @@
 """File descriptors and locks that end with their owner, and that forked children do not keep.
 
 A lock belongs to all copies of its descriptor. A plain descriptor would therefore keep a file
-locked for as long as any forked worker lives.
+locked for as long as any forked worker lives. A copy of a server's socket would likewise keep its
+port open, and so hide the server's end from its peers.
 """
 
 import os
+import socket
 from contextlib import suppress
 from pathlib import Path
 from weakref import WeakSet, WeakValueDictionary
@@ -17,6 +19,7 @@ _CLOSED = -1
 _PID_BYTES_MAX = 32
 
 _descriptors: WeakSet[Descriptor] = WeakSet()
+_sockets: WeakSet[socket.socket] = WeakSet()
 _lockers: WeakValueDictionary[tuple[int, int], Descriptor] = WeakValueDictionary()
 """The descriptor that locked a file last, by the file's device and inode."""
 
@@ -87,10 +90,18 @@ class Descriptor:
         return status.st_dev, status.st_ino
 
 
+def close_in_forked_child(opened: socket.socket) -> None:
+    """Make every child that is forked from now on close its copy of the socket."""
+    _sockets.add(opened)
+
+
 def _close_inherited() -> None:
     for descriptor in list(_descriptors):
         with suppress(OSError):
             descriptor.close()
+    for opened in list(_sockets):
+        with suppress(OSError):
+            os.close(opened.detach())  # While uvloop watches a socket, `close` has no effect.
 
 
 if hasattr(os, "register_at_fork"):

@@ -10,6 +10,7 @@ from ipaddress import ip_address
 import anyio
 import anyio.lowlevel
 
+from distinv._util.descriptors import close_in_forked_child
 from distinv.transport.api import Address
 from distinv.transport.sockets import (
     NOT_AN_ADDRESS,
@@ -35,6 +36,7 @@ def _listen(host: str, port: int, dual_stack: bool) -> socket.socket:
     with ExitStack() as on_error:
         listener = open_socket(host, socket.SOCK_STREAM, dual_stack=dual_stack)
         on_error.enter_context(listener)
+        close_in_forked_child(listener)
         listener.setblocking(False)
         _allow_restart(listener)
         listener.bind(to_sockaddr(listener, (host, port)))

@@ -19,6 +19,7 @@ import anyio
 import anyio.lowlevel
 from attrs import define
 
+from distinv._util.descriptors import close_in_forked_child
 from distinv._util.eventloop import SocketReader
 from distinv._util.hosts import format_address
 from distinv.config import SECOND, Network
@@ -246,6 +247,10 @@ async def open_udp(context: TransportContext) -> UdpTransport:
         elif second is not None:
             set_multicast_interface(second, EVERYWHERE, network)
         on_error.pop_all()
+    if context.server:
+        close_in_forked_child(bound)
+        if second is not None:
+            close_in_forked_child(second)
     return UdpTransport(bound, network, second)
 
 

@@ -293,6 +293,29 @@ class AlwaysGone(Wrapper):
         return True
 
 
+class EndsAtOnce(Wrapper):
+    """Reports the end of every peer."""
+
+    async def wait_for_end(self, address: Address) -> None:
+        await anyio.sleep(0)
+
+
+class NeverEnds(Wrapper):
+    """Never notices the end of a peer."""
+
+    async def wait_for_end(self, address: Address) -> None:
+        await anyio.sleep_forever()
+
+
+class WaitForEndRaises(Wrapper):
+    """Raises when it watches an invalid address."""
+
+    async def wait_for_end(self, address: Address) -> None:
+        if address[1] > 65_535:
+            raise OverflowError("port must be 0-65535")
+        await anyio.sleep_forever()
+
+
 class ProbeRaises(Wrapper):
     """Raises when it probes an invalid address."""
 
@@ -391,6 +414,9 @@ BROKEN_PLUGINS: list[tuple[str, TransportFactory, dict[str, object]]] = [
     ("test_a_closed_one_stays_closed", factory_for(ClosesOnce), {}),
     ("test_a_probe_never_takes_the_living_for_dead", factory_for(AlwaysGone), {}),
     ("test_a_probe_of_nobody_answers", factory_for(ProbeRaises), {}),
+    ("test_a_wait_for_the_end_never_takes_the_living_for_dead", factory_for(EndsAtOnce), {}),
+    ("test_a_wait_for_the_end_tolerates_any_address", factory_for(WaitForEndRaises), {}),
+    ("test_a_wait_for_the_end_returns_when_the_peer_closes", factory_for(NeverEnds), {}),
 ]
 
 

@@ -20,6 +20,7 @@ from distinv.transport.api import (
     Transport,
     TransportContext,
     TransportFactory,
+    WatchingTransport,
     reliability_of,
 )
 from distinv.transport.hosting import open_transport
@@ -370,6 +371,51 @@ class TransportSuite(LoopSuite):
                 assert gone in (True, False), f"probe() of {target} returned {gone!r}"
             await _send_to(two.address, one, two, b"still there")
 
+    async def test_a_wait_for_the_end_never_takes_the_living_for_dead(self) -> None:
+        """`wait_for_end()` keeps waiting while a peer runs, and can be cancelled.
+
+        This test applies only to transports that implement `wait_for_end()`.
+        """
+        async with self._open(2) as (one, two):
+            if not isinstance(one, WatchingTransport):
+                return
+            for _ in range(2):  # A follower may return to the same leader.
+                with anyio.move_on_after(ATTEMPT_S) as waiting:
+                    await one.wait_for_end(two.address)
+                assert waiting.cancelled_caught, (
+                    f"{two.address} is open, so wait_for_end() should not return"
+                )
+            await _send_to(two.address, one, two, b"still there")
+
+    async def test_a_wait_for_the_end_tolerates_any_address(self) -> None:
+        """`wait_for_end()` does not raise for a closed or invalid address.
+
+        This test applies only to transports that implement `wait_for_end()`.
+        """
+        async with self._open(2) as (one, two):
+            if not isinstance(one, WatchingTransport):
+                return
+            await two.aclose()
+            for target in (two.address, *BAD_ADDRESSES):
+                with anyio.move_on_after(ATTEMPT_S / len(BAD_ADDRESSES)):
+                    await one.wait_for_end(target)
+
+    async def test_a_wait_for_the_end_returns_when_the_peer_closes(self) -> None:
+        """`wait_for_end()` returns once the peer that it has been watching is closed.
+
+        This test applies only to transports that implement `wait_for_end()`.
+        """
+        # A peer that is closed before the watch has reached it may go unnoticed.
+        for patience_s in (ATTEMPT_S, 10 * ATTEMPT_S):
+            async with self._open(2) as (one, two), anyio.create_task_group() as tasks:
+                if not isinstance(one, WatchingTransport):
+                    return
+                tasks.start_soon(_close_after, patience_s, two)
+                with anyio.move_on_after(2 * patience_s):
+                    await one.wait_for_end(two.address)
+                    return
+        raise AssertionError("the peer was closed, but wait_for_end() did not return")
+
     # --- groups -------------------------------------------------------------------------------
 
     async def test_all_that_joined_a_group_hear_it_but_the_sender(self) -> None:
@@ -399,6 +445,11 @@ class TransportSuite(LoopSuite):
         context = TransportContext(network, server, argument=self.argument, cluster_name="suite")
         async with AsyncExitStack() as stack:
             yield [await open_transport(self.factory, context, stack) for _ in range(count)]
+
+
+async def _close_after(delay_s: float, transport: Transport) -> None:
+    await anyio.sleep(delay_s)
+    await transport.aclose()
 
 
 async def _send_to(

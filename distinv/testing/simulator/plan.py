@@ -34,6 +34,7 @@ from distinv.testing.simulator.faults.generator import (
     draw_pace,
     draw_slow_commands,
     draw_switches,
+    draw_wrong_reports,
 )
 from distinv.testing.simulator.faults.kinds import (
     Arrive,
@@ -285,12 +286,14 @@ def draw_plan(seed: int, *, hostile: bool | None = None) -> Plan:
     later = draw_later(random, servers, duration_us)
     later += draw_slow_commands(Random(f"slow commands {seed}"), servers, duration_us)
     later += draw_lasting(Random(f"lasting {seed}"), servers, duration_us)
+    later += draw_wrong_reports(Random(f"wrong reports {seed}"), servers, duration_us)
     if plan.sealed:
         later = (*later, *draw_keys(Random(f"keys {seed}"), clients, duration_us))
     faults = sorted((*plan.faults, *later), key=lambda each: each.at_us)
     plan = evolve(plan, faults=tuple(faults), archiving=Random(f"archive {seed}").random() < 0.3)
     plan = _with_plugins(Random(f"plugins {seed}"), plan)
     plan = evolve(plan, connected=Random(f"connected {seed}").choices(CONNECTED, (6, 1, 1))[0])
+    plan = evolve(plan, lifelines=Random(f"lifelines {seed}").random() < 0.75)
     if not born and 2 * len(late) < servers and Random(f"surplus {seed}").random() < 0.7:
         # This is the lowest value with which no fault may lead to a second cluster.
         plan = evolve(plan, expected=servers // 2 + 1)

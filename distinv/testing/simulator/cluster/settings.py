@@ -177,6 +177,8 @@ class PlanSettings(ABC):
     """The servers' names: "unique", "equal", or "changing" at every start."""
     witnesses: str = WITNESSES[0]
     """The servers through which clients read: "none", those "chosen" as over UDP, or "any"."""
+    lifelines: bool = True
+    """Whether followers notice a crash at once. Otherwise only their probes reveal it."""
     drills: bool = False
     """Whether the recovered cluster is tried with a backlog and with cuts between followers."""
     all_vote: bool = False

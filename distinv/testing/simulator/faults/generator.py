@@ -157,6 +157,19 @@ def draw_slow_commands(random: Random, servers: int, duration_us: int) -> tuple[
     return tuple(faults)
 
 
+def draw_wrong_reports(random: Random, servers: int, duration_us: int) -> tuple[Fault, ...]:
+    """Generate, for some runs, wrong reports of the leader's end, to few servers or to all."""
+    if random.random() >= 0.3:
+        return ()
+    names = [f"server-{number}" for number in range(servers)]
+    faults = []
+    for _ in range(random.choice((1, 2, 5))):
+        at_us = random.randrange(duration_us * 9 // 10)
+        targets = random.sample(names, random.choice((1, servers // 2 + 1, servers)))
+        faults.append(kinds.WrongReport(at_us, tuple(targets)))
+    return tuple(faults)
+
+
 def draw_lasting(random: Random, servers: int, duration_us: int) -> tuple[Fault, ...]:
     """Generate, for some runs, backlogs and cuts that outlast several elections."""
     if servers < 3:

@@ -218,6 +218,25 @@ class Pause(Fault):
 
 
 @frozen
+class WrongReport(Fault):
+    """The lifelines of some followers report the end of a leader that still runs."""
+
+    targets: tuple[str, ...]
+
+    def __str__(self) -> str:
+        return f"the leader's end is wrongly reported to {', '.join(self.targets)}"
+
+    def inject(self, cluster: SimCluster) -> bool:
+        leaders = cluster.servers_at(LEADER)
+        servers = [server for target in self.targets for server in cluster.servers_at(target)]
+        for leader in leaders:
+            for server in servers:
+                cluster.world.note(server.name, f"wrongly hears that {leader.name} has ended")
+                server.on_ended(leader.address)
+        return bool(leaders and servers)
+
+
+@frozen
 class SlowCommand(Fault):
     """Some servers need a long time to apply the next entry, and read no messages meanwhile."""
 

@@ -1,0 +1,54 @@
+"""Runs `distinv` with followers that give up on their leader only if a lifeline reports its end.
+
+If FORK_REQUEST is set, a file of that name and the process id makes the server fork a child.
+"""
+
+import logging
+import os
+import runpy
+import select
+import sys
+
+from distinv.config import SECOND
+from distinv.core.failure import FailureDetector
+from distinv.runtime.leader_watch import LeaderWatch
+from distinv.transport import lifeline
+
+HELD = "holds a lifeline"
+FORKED = "has forked"
+exchange_greetings = lifeline._exchange_greetings
+follow = LeaderWatch.follow
+
+
+def holds_lifeline(server, leader) -> bool:
+    """Return whether the log of one `ServerProcess` shows a lifeline to the other."""
+    _, _, since_last_change = server.log.rpartition("following ")
+    return since_last_change.startswith(leader.name) and HELD in since_last_change
+
+
+async def greet_and_log(connected) -> bool:
+    is_greeted = await exchange_greetings(connected)
+    if is_greeted:
+        logging.getLogger("distinv").warning(HELD)
+    return is_greeted
+
+
+def fork_on_request(watch: LeaderWatch, leader) -> None:
+    """Fork inside the event loop once the test asks for it."""
+    follow(watch, leader)
+    request = os.environ["FORK_REQUEST"] + str(os.getpid())
+    if os.path.exists(request):
+        os.remove(request)
+        if os.fork() == 0:
+            select.select([sys.stdin], [], [])  # The test closes that pipe when it ends.
+            os._exit(0)
+        logging.getLogger("distinv").warning(FORKED)
+
+
+if __name__ == "__main__":
+    FailureDetector.timeout_us = 3_600 * SECOND
+    LeaderWatch.start_probes = lambda watch, probes: None
+    lifeline._exchange_greetings = greet_and_log
+    if "FORK_REQUEST" in os.environ:
+        LeaderWatch.follow = fork_on_request
+    runpy.run_module("distinv", run_name="__main__")
