@@ -95,6 +95,12 @@ class CatchUp:
         progress.sent = max(progress.verified, matches)
         self._send_missing(source, progress)
 
+    def send_after(self, peer: NodeId, index: int) -> None:
+        """Send the missing entries to a follower whose log is known to end at `index`."""
+        progress = self._peers[peer]
+        progress.sent = index
+        self._send_missing(peer, progress)
+
     def _send_snapshot_needed(self, peer: NodeId, progress: FollowerProgress) -> None:
         """Notify the follower that it needs a snapshot because its missing entries were compacted,
         and probe it again later.

@@ -133,7 +133,7 @@ def test_invariant_1_server_can_lead_only_in_its_own_promised_ballot(ballot: Bal
     cluster = CoreCluster()
     cluster[1].turn(events.Received(B, prepare(1, 2)))
     with pytest.raises(InvariantBroken, match="cannot become leader"):
-        cluster[1].node.become_leader(ballot)
+        cluster[1].node.become_leader(ballot, {})
 
 
 def test_invariant_1_late_prepare_from_the_current_leader_is_ignored() -> None:

@@ -8,6 +8,7 @@ from support.core.core_harness import CoreCluster, Server, log_of
 from distinv.core.events import Read, ReadFailed, Received, StoreDurable
 from distinv.entry import NO_BALLOT, Ballot, Entry, EntryKind, NodeId, make_entry
 from distinv.wire.messages import (
+    Append,
     Heartbeat,
     Prepare,
     PrepareRejected,
@@ -286,3 +287,24 @@ def test_candidate_sends_no_heartbeat_in_the_ballot_of_its_last_leader(ordered_b
 def test_candidate_refuses_reads_because_there_is_no_leader() -> None:
     node = preparing().node
     assert node.step(Read(7), node.now) == [ReadFailed((7,), "no_leader")]
+
+
+# --- the first message of the new leader ------------------------------------------------------
+
+
+def first_appends(server: Server, to: NodeId) -> list[tuple[int, list[int]]]:
+    appends = server.cluster.messages(Append, to=to)
+    return [(each.previous.index, [entry.index for entry in each.entries]) for each in appends]
+
+
+def test_voter_that_lacks_entries_gets_them_together_with_the_noop() -> None:
+    server = preparing()
+    promise(server, B, OWN[0])
+    assert first_appends(server, B) == [(1, [2, 3, 4])]
+    assert first_appends(server, C) == [(3, [4])]
+
+
+def test_voter_whose_log_ends_elsewhere_gets_only_the_noop() -> None:
+    server = preparing()
+    promise(server, B, make_entry(OWN[0].position, Ballot(1, A), 0, EntryKind.NOOP, b"other"))
+    assert first_appends(server, B) == [(3, [4])]
