@@ -139,6 +139,7 @@ class Effects:
         self._report_peers_down(now)
         self.context.update_leadership_view()
         self.client_handler.on_leadership(effect.serving)
+        self.announcer.histories.on_leadership(effect, now)
         self.admin.on_leadership()
         self.switches.abandon()
         server_list = self.announcer.server_list

@@ -83,6 +83,7 @@ class StubEngine:
         self.due = monotonic_us() + FAR_US
         self.installing_snapshot = False
         self.membership_view = ()
+        self.watched_leader = None
         self.has_output = True
         self.to_apply = 0
         self.is_idle_follower = False
@@ -355,6 +356,17 @@ async def test_driver_notices_a_finished_commit_even_if_it_has_nothing_to_write(
         bench.engine.end_turn = end_while_the_disk_ends  # type: ignore[method-assign]
         bench.driver.wake()
         await bench.until("persisted", 7)
+
+
+async def test_closed_port_is_reported_after_the_datagrams_of_its_turn() -> None:
+    """The leader's last datagram would otherwise cancel the report."""
+    async with Bench() as bench:
+        bench.driver._leader_watch.reports.append(7)
+        bench.driver._enqueue([(b"last heartbeat", PEER)])
+        bench.driver.wake()
+        await bench.until("refused", 7)
+        notes = bench.engine.notes
+        assert notes.index(("received", b"last heartbeat")) < notes.index(("refused", 7))
 
 
 async def test_refused_probe_is_reported_and_probes_are_deduplicated() -> None:

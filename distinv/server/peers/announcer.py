@@ -82,6 +82,7 @@ class Announcer:
     def on_deadline(self, now: int) -> None:
         """Send the periodic beacon if it is due, and do the upkeep that shares its timer."""
         self._restore_gate.on_deadline(now)
+        self.histories.on_deadline(now)
         for incoming in self._restore_gate.take_due_discovers():
             self._send_beacon_to(incoming, now)
         if now < self.announce_at:
