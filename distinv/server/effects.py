@@ -145,7 +145,10 @@ class Effects:
         server_list = self.announcer.server_list
         server_list.leaderless.on_leader(effect.leader, serving=effect.serving, now=now)
         server_list.changed()
-        self.announcer.announce_by(now + self.context.timing.link_ack_us)
+        # Beacons cost every server time, so they wait until an election is likely to be over.
+        timing = self.context.timing
+        delay_us = timing.link_ack_us if effect.serving else timing.heartbeat_us
+        self.announcer.announce_by(now + delay_us)
 
     def _bootstrapped(self, effect: events.Bootstrapped, now: int) -> None:
         self.context.endpoint.cluster_id = ClusterId(effect.cluster_id)
