@@ -2,6 +2,8 @@
 
 A late entry or a correction changes the past. A level that has changed is therefore replayed from
 its recent entries, in the order in which they happened.
+
+The result must not depend on when the tally was started, so nothing is kept of a dropped command.
 """
 
 from collections import defaultdict, deque
@@ -15,6 +17,7 @@ from distinv.api import query_builders
 from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
 from distinv.api.history.commands import PastCommand, PastEffect
+from distinv.api.history.entries import have_former_measures
 from distinv.api.history.movements import Balance, LedgerMovement
 from distinv.api.history.reading import read_command
 from distinv.api.history.sales import LONG_AGO_US, time_of
@@ -55,8 +58,12 @@ class PastAvailability(msgspec.Struct, frozen=True, gc=False):
     on_sale: Sequence[Span]
     """The periods with stock, and the moments at which goods left without. They can overlap."""
     sales: Sequence[int]
-    """The time of each sale."""
+    """The time of each sale that the recent commands have booked."""
     sent: Sequence[PastTransfer]
+    first_moved_us: int
+    """The time of the earliest movement that the recent commands have booked."""
+    had_stock: bool
+    """Whether the level had stock before the recent commands."""
 
 
 class _Entry(msgspec.Struct, gc=False):
@@ -65,6 +72,7 @@ class _Entry(msgspec.Struct, gc=False):
     role: str
     delta: int
     balance: Balance | None
+    """None for an entry that precedes the recent commands."""
     reverses: int = 0
     counted: int | None = None
     """The quantity that a count has found, if the recent history shows it."""
@@ -84,12 +92,21 @@ class _Level(msgspec.Struct, eq=False, gc=False):
     sku: str
     location: str
     is_whole: bool
-    """Whether `older` and `entries` hold all entries that the level ever had."""
+    """Whether `older` and `entries` hold all entries that the level has had with this item."""
     older: list[_Entry] | None = None
     """The entries before the recent commands, if they were needed."""
     entries: list[_Entry] = msgspec.field(default_factory=list)
     net: int = 0
     """The current stock on hand, minus the shortfall."""
+
+    @property
+    def opening(self) -> int:
+        """The value of `net` before the recent commands."""
+        return self.net - sum(entry.delta for entry in self.entries)
+
+    def forget_older(self) -> None:
+        self.older = None
+        self.is_whole = False
 
 
 class AvailabilityTally:
@@ -111,9 +128,7 @@ class AvailabilityTally:
         levels = [self._record(command, movement) for movement in movements]
         for effect in command.effects:
             self._follow_stocktake(effect)
-            if effect.item is not None and effect.kind == Kind.DELETE_ITEM:
-                self._levels.pop(effect.item.sku, None)  # Another item may get the SKU.
-                self.by_sku.pop(effect.item.sku, None)
+            self._follow_item(effect)
         self._commands.append((command.seq, levels))
         self._changed.update(levels)
 
@@ -140,17 +155,18 @@ class AvailabilityTally:
 
     async def _refresh(self, backend: Backend, level: _Level) -> None:
         if level.entries and level.entries[0].seq <= self._after_seq:
-            dropped = [entry for entry in level.entries if entry.seq <= self._after_seq]
-            del level.entries[: len(dropped)]
-            if level.older is not None and len(level.older) + len(dropped) < _OLDER_ENTRIES:
-                level.older += dropped
-            else:
-                level.older = None
-                level.is_whole = False
+            level.entries = [entry for entry in level.entries if entry.seq > self._after_seq]
+            level.forget_older()
+        if level.older is not None and not _needs_older(level, self._since_us):
+            level.forget_older()
         if level.older is None and not level.is_whole and _needs_older(level, self._since_us):
             await _read_older(backend, level, self._after_seq)
-        others = self.by_sku.get(level.sku, {})
-        self.by_sku[level.sku] = {**others, level.location: _availability_of(level)}
+        by_location = dict(self.by_sku.get(level.sku, {}))
+        if level.entries:
+            by_location[level.location] = _availability_of(level)
+        else:
+            by_location.pop(level.location, None)
+        self.by_sku[level.sku] = by_location
 
     def _record(self, command: PastCommand, movement: LedgerMovement) -> _Level:
         effect = movement.effect
@@ -177,6 +193,18 @@ class AvailabilityTally:
                 entry.time_us = recount.after.time_us
         return level
 
+    def _follow_item(self, effect: PastEffect) -> None:
+        if effect.item is None:
+            return
+        sku = effect.item.sku
+        if effect.kind == Kind.DELETE_ITEM:
+            self._levels.pop(sku, None)  # Another item may get the SKU.
+            self.by_sku.pop(sku, None)
+        for level in self._levels.get(sku, {}).values():
+            if level.older:  # The unit may have changed, and `_read_older` depends on that.
+                level.forget_older()
+                self._changed.add(level)
+
     def _follow_stocktake(self, effect: PastEffect) -> None:
         """Give the entries of a stocktake their quantities, which earlier commands recorded."""
         stocktake = effect.stocktake
@@ -201,7 +229,7 @@ class AvailabilityTally:
 def _needs_older(level: _Level, since_us: int) -> bool:
     """Return whether the recent entries alone leave the past of a level open."""
     entries = level.entries
-    opening = level.net - sum(entry.delta for entry in entries)
+    opening = level.opening
     if not entries:
         return False
     if opening < 0 or (opening == 0 and min(entries, key=_by_time).role != _DELIVERY):
@@ -216,6 +244,7 @@ def _needs_older(level: _Level, since_us: int) -> bool:
 
 
 async def _read_older(backend: Backend, level: _Level, last_seq: int) -> None:
+    """Read the entries up to a seq, without those of a deleted item or in a former unit."""
     query = query_builders.ledger(
         sku=level.sku,
         location=level.location,
@@ -228,7 +257,9 @@ async def _read_older(backend: Backend, level: _Level, last_seq: int) -> None:
     except InvalidRequest:  # The entries are archived.
         level.older = []
         return
-    older = [_older_entry(row) for row in reversed(page.items) if row.kind != "shortfall"]
+    rows = [row for row in reversed(page.items) if row.kind != "shortfall"]
+    are_former = await have_former_measures(backend, rows)
+    older = [_older_entry(row) for row, is_former in zip(rows, are_former) if not is_former]
     newest_us = LONG_AGO_US
     for count in (entry for entry in older if entry.role == _COUNT):
         if count.time_us < newest_us:
@@ -236,7 +267,8 @@ async def _read_older(backend: Backend, level: _Level, last_seq: int) -> None:
         newest_us = max(newest_us, count.time_us)
     level.older = older
     total = sum(entry.delta for entry in level.older + level.entries)
-    level.is_whole = page.next is None and total == level.net
+    has_reached_start = page.next is None or any(are_former)
+    level.is_whole = has_reached_start and total == level.net
 
 
 async def _superseded_quantity(backend: Backend, level: _Level, seq: int) -> int | None:
@@ -279,7 +311,8 @@ def _availability_of(level: _Level) -> PastAvailability:
     opening = level.net - sum(entry.delta for entry in entries)
     events = _events_of(entries, opening)
     outgoing = [event for event in events if event.delta < 0]
-    sales = [event.time_us for event in outgoing if event.entry.role == SOLD]
+    sales = [event for event in outgoing if event.entry.role == SOLD]
+    recent_sales = [event.time_us for event in sales if event.entry.balance is not None]
     sent = [
         PastTransfer(event.time_us, event.entry.balance, -event.delta)
         for event in outgoing
@@ -288,12 +321,15 @@ def _availability_of(level: _Level) -> PastAvailability:
     on_sale = list(_spans_on_sale(events, opening, level.net))
     if level.is_whole:
         # Sales before the first delivery or count were imported without the stock of their time.
-        first_sale_us = min(sales, default=FOREVER_US)
+        first_sale_us = sales[0].time_us if sales else FOREVER_US
         opened_us = next((event.time_us for event in events if _opens(event)), FOREVER_US)
         if first_sale_us < opened_us:
             on_sale.append(Span(first_sale_us, opened_us))
+    first_moved_us = min(map(_by_time, level.entries))
     # Unlike lists, these tuples soon cost the garbage collector nothing.
-    return PastAvailability(tuple(on_sale), tuple(sales), tuple(sent))
+    return PastAvailability(
+        tuple(on_sale), tuple(recent_sales), tuple(sent), first_moved_us, level.opening > 0
+    )
 
 
 def _opens(event: _Event) -> bool:

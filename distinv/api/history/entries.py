@@ -75,6 +75,12 @@ async def units_replaced_after(
     return {sku: measure[0] for sku, measure in zip(skus, measures, strict=True) if measure}
 
 
+async def have_former_measures(backend: Backend, entries: Sequence[LedgerEntry]) -> list[bool]:
+    """Return for each entry whether its item has since been deleted or given another measure."""
+    keys = [EntryKey(entry.seq, entry.sku, MAIN, 0, 0) for entry in entries]
+    return [measure is not None for measure in await _former_measures(backend, keys, None)]
+
+
 def _has_changed(item: Item, seq: int) -> bool:
     is_deleted = not item.version
     return is_deleted or item.version >= seq

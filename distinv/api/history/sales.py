@@ -84,8 +84,6 @@ class SalesTally:
         self.since_us = since_us
         self.sold: defaultdict[str, Counter[Balance]] = defaultdict(Counter)
         """The sold units of each SKU. Returns are not subtracted."""
-        self.first_moved_us: dict[str, int] = {}
-        """The time of each location's earliest movement, which can precede `since_us`."""
         self._by_seq: OrderedDict[int, list[_Sale]] = OrderedDict()
         self._counted: list[_Sale] = []
         """A heap of the sales in `sold`."""
@@ -127,15 +125,12 @@ class SalesTally:
 
         for movement in movements:
             balance = movement.balance
-            time_us = time_of(command, movement.effect)
-            if time_us <= self.first_moved_us.get(balance.location, time_us):
-                self.first_moved_us[balance.location] = time_us
             units = -movement.breakdown.get(SOLD, 0)
             if not units:
                 continue
             original = movement.effect.reverses
             if not original:
-                sale_at(time_us).add(balance, units)
+                sale_at(time_of(command, movement.effect)).add(balance, units)
             elif original not in self._by_seq:
                 sale_at(LONG_AGO_US).add(balance, units)
             else:
