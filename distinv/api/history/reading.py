@@ -62,13 +62,13 @@ async def commands_after(backend: Backend, seq: int, limit: int) -> list[PastCom
 
 
 def command_pages(
-    backend: Backend, after_seq: int, last_seq: int, containing: str = ""
+    backend: Backend, after_seq: int, last_seq: int, containing: str = "", rows: int | None = None
 ) -> paging.AsyncStream[list[PastCommand]]:
-    """Yield the commands after `after_seq` up to `last_seq`, in order. A page may be empty.
+    """Yield the commands after `after_seq` up to `last_seq`, in order, in pages of 0 to `rows`.
 
     For `containing`, see `commands_in`. Raises Unavailable if any of the commands are gone.
     """
-    limit = min(paging.PAGE_ROWS, last_seq - after_seq)
+    limit = min(rows or paging.PAGE_ROWS, last_seq - after_seq)
     position = after_seq, 0
 
     async def more() -> list[list[PastCommand]] | None:

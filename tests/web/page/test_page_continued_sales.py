@@ -96,7 +96,7 @@ async def test_reading_lets_other_tasks_run_between_groups_of_sales(shop, monkey
     for _ in range(100):
         shop.ship({"A": 1})
     checkpoint = AsyncMock()
-    monkeypatch.setattr("distinv.web.page.recent_sales.checkpoint", checkpoint)
+    monkeypatch.setattr("distinv.web.page.recent_sales._Progress.pause", checkpoint)
     await SalesReader().read(backend_of(shop), shop.now.now_us)
     assert 2 <= checkpoint.await_count <= 10
 
