@@ -37,7 +37,11 @@ from distinv.sync import InventoryClient, LiveStock
 # An older checkout lacks this module, so it is loaded by its path.
 slow_down = runpy.run_path(str(Path(__file__).parents[1] / "harness/sync_delay.py"))["slow_down"]
 
-ORDERS, READS, PAGES = "orders", "linearizable reads", "LiveStock reads"
+ORDERS = "orders"
+READS = "linearizable reads"
+LOCAL_READS = "local reads"
+"""These can be stale, like the reads of a PostgreSQL primary that is cut off from its standbys."""
+PAGES = "LiveStock reads"
 SHARED_CLIENT = f"orders, {ONE_LINE.callers} callers on one client"
 
 
@@ -53,7 +57,7 @@ class Workload:
 
 WORKLOADS = (
     *(Workload(ORDERS, workers) for workers in (1, 4, 16)),
-    *(Workload(kind, workers) for kind in (READS, PAGES) for workers in (1, 16)),
+    *(Workload(kind, workers) for kind in (READS, LOCAL_READS, PAGES) for workers in (1, 16)),
 )
 """`LiveStock` comes last, because its watches would add to the load of the others."""
 
@@ -67,6 +71,8 @@ class DistinvShop:
         self._client.ship(**arguments_of(order))
 
     def reader(self, kind: str) -> Callable[[str], int]:
+        if kind == LOCAL_READS:
+            return partial(self._client.available, read="local")
         if kind != PAGES:
             return self._client.available
         self._stock.wait(timeout=60)
@@ -85,7 +91,7 @@ class PostgreSqlShop:
         self._execute("call ship_early(%s, %s, %s::text[], %s::bigint[], null)", arguments)
 
     def reader(self, kind: str) -> Callable[[str], int]:
-        """Return the same query for every kind, because PostgreSQL has no copy in the client."""
+        """Return the same query for every kind, because PostgreSQL has only one kind of read."""
         return self._available
 
     def _available(self, sku: str) -> int:

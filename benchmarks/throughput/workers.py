@@ -127,6 +127,7 @@ def show(found: dict[str, Any]) -> None:
     print(
         f"Each worker is a process with its own blocking client. Its orders have {LINES} lines;\n"
         "those on the shared client have one. PostgreSQL answers all reads from its primary.\n"
+        "A primary that is cut off answers stale reads, so its counterpart is a local read.\n"
         f"Each system starts with {data['history']:,} orders. "
         f"Median (min-max) of {data['rounds']} interleaved rounds.\n"
         "rate ratio, p99 ratio: distinv / peer, computed per round."

@@ -228,6 +228,7 @@ def test_workers_benchmark_measures_every_goal_and_a_baseline() -> None:
     assert all("not installed" in reason for reason in found["workers"]["absent"].values())
     measured = {(row["what"], row["peer"]) for row in found["workers"]["rows"]}
     assert measured > {(what, peer) for what in goals.GOALS for peer in ("distinv", "baseline")}
+    assert measured > {("local reads, 1 worker", "distinv"), ("local reads, 16 workers", "distinv")}
 
 
 @pytest.mark.slow
