@@ -415,7 +415,7 @@ BROKEN_PLUGINS: list[tuple[str, TransportFactory, dict[str, object]]] = [
     ("test_a_probe_never_takes_the_living_for_dead", factory_for(AlwaysGone), {}),
     ("test_a_probe_of_nobody_answers", factory_for(ProbeRaises), {}),
     ("test_a_wait_for_the_end_never_takes_the_living_for_dead", factory_for(EndsAtOnce), {}),
-    ("test_a_wait_for_the_end_tolerates_any_address", factory_for(WaitForEndRaises), {}),
+    ("test_a_wait_for_the_end_never_takes_the_living_for_dead", factory_for(WaitForEndRaises), {}),
     ("test_a_wait_for_the_end_returns_when_the_peer_closes", factory_for(NeverEnds), {}),
 ]
 

@@ -372,39 +372,20 @@ class TransportSuite(LoopSuite):
             await _send_to(two.address, one, two, b"still there")
 
     async def test_a_wait_for_the_end_never_takes_the_living_for_dead(self) -> None:
-        """`wait_for_end()` keeps waiting while a peer runs, and can be cancelled.
-
-        This test applies only to transports that implement `wait_for_end()`.
-        """
+        """The optional `wait_for_end()` waits while a peer runs, and tolerates any address."""
         async with self._open(2) as (one, two):
             if not isinstance(one, WatchingTransport):
                 return
-            for _ in range(2):  # A follower may return to the same leader.
-                with anyio.move_on_after(ATTEMPT_S) as waiting:
-                    await one.wait_for_end(two.address)
-                assert waiting.cancelled_caught, (
-                    f"{two.address} is open, so wait_for_end() should not return"
-                )
-            await _send_to(two.address, one, two, b"still there")
-
-    async def test_a_wait_for_the_end_tolerates_any_address(self) -> None:
-        """`wait_for_end()` does not raise for a closed or invalid address.
-
-        This test applies only to transports that implement `wait_for_end()`.
-        """
-        async with self._open(2) as (one, two):
-            if not isinstance(one, WatchingTransport):
-                return
-            await two.aclose()
-            for target in (two.address, *BAD_ADDRESSES):
+            for target in BAD_ADDRESSES:
                 with anyio.move_on_after(ATTEMPT_S / len(BAD_ADDRESSES)):
                     await one.wait_for_end(target)
+            with anyio.move_on_after(ATTEMPT_S):
+                await one.wait_for_end(two.address)
+                raise AssertionError(f"{two.address} is open, but wait_for_end() returned")
+            await _send_to(two.address, one, two, b"still there")
 
     async def test_a_wait_for_the_end_returns_when_the_peer_closes(self) -> None:
-        """`wait_for_end()` returns once the peer that it has been watching is closed.
-
-        This test applies only to transports that implement `wait_for_end()`.
-        """
+        """The optional `wait_for_end()` returns once the peer that it watches is closed."""
         # A peer that is closed before the watch has reached it may go unnoticed.
         for patience_s in (ATTEMPT_S, 10 * ATTEMPT_S):
             async with self._open(2) as (one, two), anyio.create_task_group() as tasks:

@@ -12,11 +12,11 @@ import sys
 from distinv.config import SECOND
 from distinv.core.failure import FailureDetector
 from distinv.runtime.leader_watch import LeaderWatch
-from distinv.transport import lifeline
+from distinv.transport.lifeline import Lifeline
 
 HELD = "holds a lifeline"
 FORKED = "has forked"
-exchange_greetings = lifeline._exchange_greetings
+on_greeting = Lifeline._on_greeting
 follow = LeaderWatch.follow
 
 
@@ -26,11 +26,9 @@ def holds_lifeline(server, leader) -> bool:
     return since_last_change.startswith(leader.name) and HELD in since_last_change
 
 
-async def greet_and_log(connected) -> bool:
-    is_greeted = await exchange_greetings(connected)
-    if is_greeted:
-        logging.getLogger("distinv").warning(HELD)
-    return is_greeted
+def log_greeting(lifeline: Lifeline, address, port: int):
+    logging.getLogger("distinv").warning(HELD)
+    return on_greeting(lifeline, address, port)
 
 
 def fork_on_request(watch: LeaderWatch, leader) -> None:
@@ -48,7 +46,7 @@ def fork_on_request(watch: LeaderWatch, leader) -> None:
 if __name__ == "__main__":
     FailureDetector.timeout_us = 3_600 * SECOND
     LeaderWatch.start_probes = lambda watch, probes: None
-    lifeline._exchange_greetings = greet_and_log
+    Lifeline._on_greeting = log_greeting
     if "FORK_REQUEST" in os.environ:
         LeaderWatch.follow = fork_on_request
     runpy.run_module("distinv", run_name="__main__")
