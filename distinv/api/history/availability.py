@@ -8,6 +8,7 @@ The result must not depend on when the tally was started, so nothing is kept of 
 
 from collections import defaultdict, deque
 from collections.abc import Iterator, Mapping, Sequence
+from itertools import islice
 from operator import attrgetter
 from typing import NamedTuple
 
@@ -17,7 +18,7 @@ from distinv.api import query_builders
 from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
 from distinv.api.history.commands import PastCommand, PastEffect
-from distinv.api.history.entries import have_former_measures
+from distinv.api.history.entries import have_former_measures, units_replaced_after
 from distinv.api.history.movements import Balance, LedgerMovement
 from distinv.api.history.reading import read_command
 from distinv.api.history.sales import LONG_AGO_US, time_of
@@ -28,6 +29,7 @@ from distinv.inventory.protocol.outcomes import CountLineRow
 from distinv.model import LedgerEntry
 
 FOREVER_US = 2**63
+_SKUS_PER_QUERY = 200
 _OLDER_ENTRIES = 200
 """Number of earlier ledger entries to read for a level whose recent ones depend on them."""
 
@@ -117,6 +119,10 @@ class AvailabilityTally:
         """The levels that have moved, once refreshed. The inner mappings are never modified."""
         self.senders: set[Balance] = set()
         """The balances that transfers have taken goods from."""
+        self.lines = 0
+        """Number of the ledger lines that are kept."""
+        self._was_replaced: dict[str, bool] = {}
+        """Whether a SKU has ever belonged to another item or had another unit, if known."""
         self._levels: defaultdict[str, dict[str, _Level]] = defaultdict(dict)
         self._commands: deque[tuple[int, list[_Level]]] = deque()
         self._changed: set[_Level] = set()
@@ -130,6 +136,7 @@ class AvailabilityTally:
             self._follow_stocktake(effect)
             self._follow_item(effect)
         self._commands.append((command.seq, levels))
+        self.lines += len(levels)
         self._changed.update(levels)
 
     def advance(self, after_seq: int, since_us: int) -> None:
@@ -138,6 +145,7 @@ class AvailabilityTally:
         self._since_us = since_us
         while self._commands and self._commands[0][0] <= after_seq:
             _seq, levels = self._commands.popleft()
+            self.lines -= len(levels)
             self._changed.update(levels)
 
     async def refresh_one(self, backend: Backend) -> bool:
@@ -160,13 +168,22 @@ class AvailabilityTally:
         if level.older is not None and not _needs_older(level, self._since_us):
             level.forget_older()
         if level.older is None and not level.is_whole and _needs_older(level, self._since_us):
-            await _read_older(backend, level, self._after_seq)
+            if level.sku not in self._was_replaced:
+                await self._look_for_replaced(backend, level.sku)
+            await _read_older(backend, level, self._after_seq, self._was_replaced[level.sku])
         by_location = dict(self.by_sku.get(level.sku, {}))
         if level.entries:
             by_location[level.location] = _availability_of(level)
         else:
             by_location.pop(level.location, None)
         self.by_sku[level.sku] = by_location
+
+    async def _look_for_replaced(self, backend: Backend, sku: str) -> None:
+        """Ask about this SKU, and about further ones whose levels may need the answer next."""
+        unknown = (level.sku for level in self._changed if level.sku not in self._was_replaced)
+        skus = [sku, *islice(unknown, _SKUS_PER_QUERY - 1)]
+        replaced = await units_replaced_after(backend, skus, 0, None)
+        self._was_replaced |= {sku: sku in replaced for sku in skus}
 
     def _record(self, command: PastCommand, movement: LedgerMovement) -> _Level:
         effect = movement.effect
@@ -197,6 +214,7 @@ class AvailabilityTally:
         if effect.item is None:
             return
         sku = effect.item.sku
+        self._was_replaced.pop(sku, None)
         if effect.kind == Kind.DELETE_ITEM:
             self._levels.pop(sku, None)  # Another item may get the SKU.
             self.by_sku.pop(sku, None)
@@ -243,7 +261,7 @@ def _needs_older(level: _Level, since_us: int) -> bool:
     return False
 
 
-async def _read_older(backend: Backend, level: _Level, last_seq: int) -> None:
+async def _read_older(backend: Backend, level: _Level, last_seq: int, was_replaced: bool) -> None:
     """Read the entries up to a seq, without those of a deleted item or in a former unit."""
     query = query_builders.ledger(
         sku=level.sku,
@@ -258,7 +276,7 @@ async def _read_older(backend: Backend, level: _Level, last_seq: int) -> None:
         level.older = []
         return
     rows = [row for row in reversed(page.items) if row.kind != "shortfall"]
-    are_former = await have_former_measures(backend, rows)
+    are_former = await have_former_measures(backend, rows) if was_replaced else [False] * len(rows)
     older = [_older_entry(row) for row, is_former in zip(rows, are_former) if not is_former]
     newest_us = LONG_AGO_US
     for count in (entry for entry in older if entry.role == _COUNT):
