@@ -8,11 +8,11 @@ it.
 
 from random import Random
 
-from distinv._util.reordering import Reordering
 from distinv.config import Limits, Timing
 from distinv.entry import NodeId
 from distinv.multicast.api import Deliver, MulticastAction, Unicast
 from distinv.multicast.frames import ACK, LAST, Frame, encode_frame, encode_ranges, ranges_of
+from distinv.wire.reorder_buffer import Reordering
 
 ACKS_PER_WINDOW = 8
 """Number of acknowledgements that a receiver sends per window.

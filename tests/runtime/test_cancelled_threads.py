@@ -11,8 +11,8 @@ import anyio
 import pytest
 from support.file_cluster import FileCluster, running
 
-from distinv._util.thread_work import ThreadWork
 from distinv.api.history.events.table import EventTable
+from distinv.client.thread_work import ThreadWork
 from distinv.runtime.driver import Driver
 from distinv.runtime.workers import Workers
 

@@ -75,7 +75,7 @@ def has_words(template):
 def used_templates():
     """Return the templates in the source, and the vocabulary that it passes to `term`."""
     templates = {STOCK_ELSEWHERE.template, REBOOKED_ROW.template}
-    utilities = PACKAGE / "_util/times.py", PACKAGE / "_util/layout_limits.py"
+    utilities = PACKAGE / "_util/times.py", PACKAGE / "layout_limits.py"
     protocol = PACKAGE / "inventory/protocol"
     checks = protocol / "rules.py", protocol / "operations/catalog.py"
     history, web = PACKAGE.glob("api/history/**/*.py"), PACKAGE.glob("web/*.py")

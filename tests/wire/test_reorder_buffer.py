@@ -4,7 +4,7 @@ from random import Random
 
 import pytest
 
-from distinv._util.reordering import Reordering
+from distinv.wire.reorder_buffer import Reordering
 
 
 def take(order: Reordering[str], number: int, taken: list[str]) -> None:
