@@ -28,8 +28,8 @@ from distinv import (
     new_key,
     sync,
 )
-from distinv._util.paths import config_folder, expand_home, state_folder
-from distinv._util.settings import checked_flag, checked_safeguard
+from distinv._util.disk.paths import config_folder, expand_home, state_folder
+from distinv._util.setting_checks import checked_flag, checked_safeguard
 from distinv.cli.main import make_parser
 from distinv.client.availability import ConnectionProblems
 from distinv.runtime.verification import verify

@@ -2,7 +2,7 @@
 
 import pytest
 
-from distinv._util.lazy import export_lazily
+from distinv._util.lazy_exports import export_lazily
 
 
 def test_export_lazily_does_not_disguise_a_bug_as_a_missing_name(tmp_path, monkeypatch):

@@ -9,7 +9,7 @@ import anyio
 import pytest
 
 from distinv import Cluster, ConfigError, LiveStock, PartitionedClient, Till
-from distinv._util.lifecycle import Lifecycle
+from distinv._util.concurrency.lifecycle import Lifecycle
 from distinv.client.driver import ClientDriver
 from distinv.runtime.driver import Driver
 from distinv.testing import MemoryCluster, jumping_clock

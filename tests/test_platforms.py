@@ -33,8 +33,8 @@ POSIX_ONLY = re.compile(
 LINUX_TOOLS = ("testing/torture/", "testing/fuzzing/", "testing/log_services/")
 GUARDED = {
     "transport/accounts.py": {"os.geteuid", "os.getuid"},
-    "_util/durable.py": {"import fcntl"},
-    "_util/permissions.py": {"os.chown"},
+    "_util/disk/durable.py": {"import fcntl"},
+    "_util/disk/permissions.py": {"os.chown"},
     "cli/cluster/keys.py": {"os.fchmod"},
     "cli/serving/stopping.py": {"open_signal_receiver"},
     "files/formats/workbook.py": {"signal.SIGXCPU"},

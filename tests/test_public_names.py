@@ -64,7 +64,8 @@ def test_mypy_rejects_misspelled_export_and_accepts_the_others(tmp_path: Path) -
 @pytest.mark.slow
 def test_names_load_from_a_zip_file_without_sources(tmp_path: Path) -> None:
     with zipfile.ZipFile(tmp_path / "frozen.zip", "w") as archive:
-        for name in ("__init__", "_util/__init__", "_util/lazy", "_util/messages", "errors"):
+        helpers = "_util/__init__", "_util/lazy_exports", "_util/messages"
+        for name in "__init__", *helpers, "errors":
             compiled = py_compile.compile(f"{PACKAGE / name}.py", str(tmp_path / "compiled"))
             archive.write(str(compiled), f"distinv/{name}.pyc")
     program = (
@@ -85,7 +86,7 @@ def test_every_error_is_public() -> None:
 def test_importing_distinv_loads_none_of_its_names() -> None:
     loaded = run_python("-c", "import sys, distinv; print(*sys.modules)").split()
     ours = {name for name in loaded if name.startswith("distinv")}
-    assert ours == {"distinv", "distinv._util", "distinv._util.lazy"}
+    assert ours == {"distinv", "distinv._util", "distinv._util.lazy_exports"}
 
 
 @pytest.mark.parametrize("package", [distinv, credentials, sync, testing])

@@ -3,7 +3,7 @@
 import os
 from random import Random
 
-from distinv._util.settings import check_type
+from distinv._util.setting_checks import check_type
 from distinv.entry import NodeId
 
 

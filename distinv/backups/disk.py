@@ -10,8 +10,8 @@ import logging
 import os
 from pathlib import Path
 
-from distinv._util.durable import sync_path
-from distinv._util.paths import real_path
+from distinv._util.disk.durable import sync_path
+from distinv._util.disk.paths import real_path
 from distinv.errors import StorageError
 from distinv.runtime.data_dir.own_files import BACKUPS_DISK
 from distinv.runtime.data_dir.small_files import read_checked_json, save_checked_json

@@ -20,9 +20,9 @@ from typing import Any, NamedTuple
 import msgspec
 
 from distinv._util import platforms
-from distinv._util.children import input_lines
-from distinv._util.paths import state_folder
-from distinv._util.scratch import scratch_dir
+from distinv._util.concurrency.children import input_lines
+from distinv._util.disk.paths import state_folder
+from distinv._util.disk.scratch import scratch_dir
 from distinv.backups.folder import BackupFile, BackupFolder
 from distinv.errors import DistinvError, StorageError
 from distinv.inventory.database.contents import Database

@@ -14,7 +14,7 @@ import os
 import socket
 from pathlib import Path
 
-from distinv._util.paths import real_path
+from distinv._util.disk.paths import real_path
 from distinv.runtime.data_dir.small_files import read_checked_json, save_checked_json
 from distinv.wire.mark import Mark, decode_mark_untrusted
 

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from distinv._util import platforms
-from distinv._util.paths import expand_home
+from distinv._util.disk.paths import expand_home
 from distinv.errors import ConfigError
 
 if TYPE_CHECKING:

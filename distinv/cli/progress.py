@@ -4,7 +4,7 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from distinv._util.progress import Listener, reporting_to
+from distinv._util.long_work.progress import Listener, reporting_to
 from distinv.cli.output import sanitize
 
 

@@ -14,8 +14,8 @@ import anyio.lowlevel
 from anyio.abc import TaskGroup
 
 from distinv._util.clock import monotonic_us
-from distinv._util.eventloop import Alarm, Future, future_maker
-from distinv._util.forks import process_key
+from distinv._util.concurrency.eventloop import Alarm, Future, future_maker
+from distinv._util.concurrency.forks import process_key
 from distinv._util.hosts import format_address
 from distinv.client.attempts import Attempt
 from distinv.client.availability import ConnectionLog

@@ -16,7 +16,7 @@ from typing import Self
 import anyio
 
 from distinv._util.clock import monotonic_us
-from distinv._util.eventloop import close_stack
+from distinv._util.concurrency.eventloop import close_stack
 from distinv.api import query_builders
 from distinv.api.paging import QueryAfter
 from distinv.api.query_builders import PreparedQuery

@@ -16,8 +16,8 @@ import anyio
 from attrs import evolve
 
 from distinv._util.clock import monotonic_us
-from distinv._util.lifecycle import Lifecycle
-from distinv._util.wrong_with import refuses
+from distinv._util.concurrency.lifecycle import Lifecycle
+from distinv._util.context_manager_advice import refuses
 from distinv.api import query_builders
 from distinv.api.arguments import seconds_of
 from distinv.api.backend import backend_of, check_inventory

@@ -6,7 +6,7 @@ from typing import Self
 
 import anyio
 
-from distinv._util.eventloop import close_stack
+from distinv._util.concurrency.eventloop import close_stack
 
 
 class Watchdog:

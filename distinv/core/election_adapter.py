@@ -7,7 +7,7 @@ independently of these limits, so no plugin can keep a cluster leaderless.
 
 from collections.abc import Callable, Iterable, Sequence
 
-from distinv._util.plugin_results import required_result
+from distinv._util.plugin_errors.missing_results import required_result
 from distinv.config import Timing
 from distinv.core.events import Effect, LogMessage, Send
 from distinv.core.late_nominations import LateNominations

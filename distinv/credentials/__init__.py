@@ -9,7 +9,7 @@ A credential states its holder's name, rights and expiry. Servers store none of 
 
 from typing import TYPE_CHECKING
 
-from distinv._util.lazy import export_lazily
+from distinv._util.lazy_exports import export_lazily
 
 # The exports are lazy, because the CLI imports `rights` for its help and must not wait for msgspec
 # to load.

@@ -23,7 +23,7 @@ import anyio
 import anyio.lowlevel
 from attrs import evolve
 
-from distinv._util.eventloop import SocketReader
+from distinv._util.concurrency.eventloop import SocketReader
 from distinv.config import Limits, Network
 from distinv.discovery.api import DiscoveryContext
 from distinv.discovery.ipv6_beacons import ipv6_groups, join_ipv6_groups, open_ipv6_listener

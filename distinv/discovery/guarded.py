@@ -10,8 +10,8 @@ from typing import Any
 
 import anyio
 
-from distinv._util.exception_reports import report_if_unexpected
-from distinv._util.plugin_results import required_result
+from distinv._util.plugin_errors.exception_reports import report_if_unexpected
+from distinv._util.plugin_errors.missing_results import required_result
 from distinv.config import SECOND, Config
 from distinv.discovery.api import Discovery, Refreshing
 from distinv.transport.api import Address, Datagram

@@ -14,8 +14,8 @@ from functools import partial
 from importlib import import_module
 from typing import Any
 
-from distinv._util.blame import blaming
-from distinv._util.plugin_results import RESULTS, refuse_call, required_result
+from distinv._util.plugin_errors.missing_results import RESULTS, refuse_call, required_result
+from distinv._util.plugin_errors.startup_failures import blaming
 
 # `Refreshing` is omitted, because a discovery for 0.1 may have an unrelated method `refresh`.
 _INTERFACES = {

@@ -18,8 +18,8 @@ from typing import TYPE_CHECKING, Any, cast
 import pluggy
 from attrs import evolve, frozen
 
-from distinv._util.blame import blaming
-from distinv._util.exception_reports import report_exception
+from distinv._util.plugin_errors.exception_reports import report_exception
+from distinv._util.plugin_errors.startup_failures import blaming
 from distinv.errors import PluginError
 from distinv.plugins import builtin, hookspecs
 from distinv.plugins.checks import check_factory, checked

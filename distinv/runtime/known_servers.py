@@ -13,7 +13,7 @@ from pathlib import Path
 
 import msgspec
 
-from distinv._util.paths import real_path, state_folder
+from distinv._util.disk.paths import real_path, state_folder
 from distinv.errors import StorageError
 from distinv.runtime.data_dir.affiliation_file import read_affiliation
 from distinv.runtime.data_dir.small_files import read_checked_json, save_checked_json

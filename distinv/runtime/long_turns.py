@@ -9,7 +9,7 @@ from distinv.server.store.machine import Machine
 
 
 class LongTurns:
-    """Receives the reports of `distinv._util.work` during a driver's turns."""
+    """Receives the reports of `distinv._util.long_work.signs_of_life` during a driver's turns."""
 
     def __init__(self, context: RuntimeContext, clock: Callable[[], int]) -> None:
         self._context = context

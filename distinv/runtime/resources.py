@@ -14,9 +14,9 @@ from random import Random
 import anyio.to_thread
 from attrs import define, field, frozen
 
-from distinv._util.blame import blaming
-from distinv._util.permissions import PRIVATE_DIRECTORY
-from distinv._util.plugin_results import required_result
+from distinv._util.disk.permissions import PRIVATE_DIRECTORY
+from distinv._util.plugin_errors.missing_results import required_result
+from distinv._util.plugin_errors.startup_failures import blaming
 from distinv.config import Config
 from distinv.discovery.api import DiscoveryFactory
 from distinv.election.api import ElectionFactory

@@ -18,7 +18,7 @@ from typing import NamedTuple, Protocol, cast
 
 import msgspec
 
-from distinv._util.permissions import PRIVATE, keep_mode
+from distinv._util.disk.permissions import PRIVATE, keep_mode
 from distinv.config import Limits
 from distinv.entry import SnapshotHead
 from distinv.errors import StorageError, StoreDamaged

@@ -14,8 +14,8 @@ from queue import Empty, SimpleQueue
 from time import monotonic
 from typing import Protocol
 
-from distinv._util.eventloop import SocketReader
-from distinv._util.exception_reports import report_if_unexpected
+from distinv._util.concurrency.eventloop import SocketReader
+from distinv._util.plugin_errors.exception_reports import report_if_unexpected
 from distinv.errors import StorageError
 from distinv.storage.api import Record
 

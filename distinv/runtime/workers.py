@@ -13,7 +13,7 @@ import anyio.lowlevel
 import anyio.to_thread
 
 from distinv._util.clock import monotonic_us
-from distinv._util.steps import Steps
+from distinv._util.long_work.pausing import Steps
 from distinv.config import SECOND
 from distinv.server.background_jobs import BackgroundJob
 from distinv.server.engine import Engine

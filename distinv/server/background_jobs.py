@@ -10,7 +10,7 @@ from typing import Any, NamedTuple, TypeAlias
 
 from attrs import frozen
 
-from distinv._util.steps import Steps, Stepwise
+from distinv._util.long_work.pausing import Steps, Stepwise
 from distinv.errors import StoreDamaged
 
 ResultCallback: TypeAlias = Callable[[Any, int], None]

@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 import anyio
 import anyio.lowlevel
 
-from distinv._util.eventloop import close_shielded
+from distinv._util.concurrency.eventloop import close_shielded
 from distinv.discovery.api import DiscoveryContext
 from distinv.errors import LogUnavailable
 from distinv.sharedlog.records import decode_envelope_untrusted

@@ -10,7 +10,7 @@ from urllib.parse import parse_qsl, unquote, urlsplit
 
 from attrs import field, frozen
 
-from distinv._util.paths import expand_home
+from distinv._util.disk.paths import expand_home
 from distinv.errors import ConfigError
 
 _URL = re.compile(r"nats://(?:(?P<login>[^@/?]*)@)?(?P<hosts>[^@?]+?)/?(?:\?(?P<options>[^@]*))?")

@@ -9,8 +9,8 @@ from contextlib import suppress
 from pathlib import Path
 
 from distinv._util import platforms
-from distinv._util.durable import sync_descriptor, sync_path
-from distinv._util.permissions import PRIVATE_DIRECTORY
+from distinv._util.disk.durable import sync_descriptor, sync_path
+from distinv._util.disk.permissions import PRIVATE_DIRECTORY
 from distinv._util.platforms import positional_io
 
 _ZEROS = bytes(64 << 10)

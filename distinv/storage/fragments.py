@@ -6,8 +6,8 @@ from pathlib import Path
 
 from attrs import frozen
 
-from distinv._util.durable import sync_path
-from distinv._util.reading import read_chunks
+from distinv._util.disk.durable import sync_path
+from distinv._util.disk.failing_reads import read_chunks
 from distinv.storage.api import EntryRecord
 from distinv.storage.format import (
     RECORD_HEAD_BYTES,

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from distinv._util.descriptors import Descriptor
+from distinv._util.disk.descriptors import Descriptor
 from distinv.errors import StorageError
 
 LOCK_FILE = "lock"

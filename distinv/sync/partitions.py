@@ -4,7 +4,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any
 
-from distinv._util.wrong_with import refuses
+from distinv._util.context_manager_advice import refuses
 from distinv.api.backend import Backend, Export, backend_of
 from distinv.api.paging import AsyncStream, Ends, QueryAfter
 from distinv.client.client import InventoryClient as AsyncClient

@@ -8,8 +8,8 @@ from threading import Event, Lock, Thread, current_thread
 from typing import Self
 from uuid import UUID
 
-from distinv._util.settings import checked_flag
-from distinv._util.wrong_with import refuses
+from distinv._util.context_manager_advice import refuses
+from distinv._util.setting_checks import checked_flag
 from distinv.api.backend import backend_of
 from distinv.api.blocking import run_now
 from distinv.methods.blocking_methods import BlockingInventory

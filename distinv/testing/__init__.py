@@ -9,7 +9,7 @@ Names are imported on first use, so that this package can be imported without py
 
 from typing import TYPE_CHECKING
 
-from distinv._util.lazy import export_lazily
+from distinv._util.lazy_exports import export_lazily
 
 if TYPE_CHECKING:
     from distinv.testing.clock import jumping_clock as jumping_clock

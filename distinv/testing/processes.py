@@ -36,9 +36,9 @@ from attrs import evolve, frozen
 import distinv
 from distinv import sync
 from distinv._util import platforms, under_test
-from distinv._util.eventloop import require_running_clock
-from distinv._util.settings import checked_path
-from distinv._util.wrong_with import refuses
+from distinv._util.concurrency.eventloop import require_running_clock
+from distinv._util.context_manager_advice import refuses
+from distinv._util.setting_checks import checked_path
 from distinv.client.status import SERVING
 from distinv.config import Config, FaultSettings, lan
 from distinv.discovery.beacon import LOOPBACK_BROADCAST

@@ -22,9 +22,9 @@ import os
 from pathlib import Path
 from typing import Any
 
-from distinv._util.durable import FileDurability, replacement
+from distinv._util.disk.durable import FileDurability, replacement
 from distinv._util.hosts import format_address
-from distinv._util.settings import checked_path
+from distinv._util.setting_checks import checked_path
 from distinv.config import FaultSettings
 from distinv.transport.api import Address
 from distinv.transport.faulty import EVERYBODY, parse_cut, parse_steering

@@ -1,4 +1,4 @@
-"""Collection of the tracebacks that `_util/exception_reports.py` writes during a trial."""
+"""Collection of the tracebacks that `exception_reports.py` in `_util` writes during a trial."""
 
 import os
 from collections.abc import Iterator
@@ -6,7 +6,10 @@ from contextlib import contextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from distinv._util.exception_reports import DIRECTORY_VARIABLE, reporting_background_exceptions
+from distinv._util.plugin_errors.exception_reports import (
+    DIRECTORY_VARIABLE,
+    reporting_background_exceptions,
+)
 
 
 class Tracebacks:

@@ -2,7 +2,10 @@
 
 import runpy
 
-from distinv._util.exception_reports import reporting_background_exceptions, reporting_unexpected
+from distinv._util.plugin_errors.exception_reports import (
+    reporting_background_exceptions,
+    reporting_unexpected,
+)
 
 
 def run_distinv() -> None:

@@ -8,9 +8,9 @@ from uuid import UUID
 
 import anyio
 
-from distinv._util.lifecycle import Lifecycle
-from distinv._util.settings import checked_flag
-from distinv._util.wrong_with import refuses
+from distinv._util.concurrency.lifecycle import Lifecycle
+from distinv._util.context_manager_advice import refuses
+from distinv._util.setting_checks import checked_flag
 from distinv.api.backend import backend_of
 from distinv.errors import ConfigError
 from distinv.methods.async_inventory import AsyncInventory

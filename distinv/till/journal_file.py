@@ -9,10 +9,10 @@ from threading import RLock
 from typing import NamedTuple
 
 from distinv._util import under_test
-from distinv._util.descriptors import Descriptor
-from distinv._util.forks import process_key
-from distinv._util.paths import real_path
-from distinv._util.permissions import PRIVATE, prepare_database
+from distinv._util.concurrency.forks import process_key
+from distinv._util.disk.descriptors import Descriptor
+from distinv._util.disk.paths import real_path
+from distinv._util.disk.permissions import PRIVATE, prepare_database
 from distinv.errors import ConfigError, UpgradeNeeded
 from distinv.till.journal_recovery import (
     FIRST_VERSION,

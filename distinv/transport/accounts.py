@@ -4,7 +4,7 @@ import os
 import socket
 import sys
 
-from distinv._util.account import Account
+from distinv._util.socket_account import Account
 from distinv.transport.api import Address, Transport
 from distinv.transport.socket_owners import Found, can_tell_owners, find_socket
 from distinv.transport.tcp import AcceptedAddress

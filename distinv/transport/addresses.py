@@ -9,7 +9,7 @@ from ipaddress import ip_address
 from attrs import evolve, frozen
 
 from distinv._util.hosts import format_address, is_link_local
-from distinv._util.settings import checked_list, checked_port
+from distinv._util.setting_checks import checked_list, checked_port
 from distinv.config import Network
 from distinv.errors import ConfigError
 from distinv.transport.api import Address

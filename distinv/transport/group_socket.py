@@ -15,7 +15,7 @@ from ipaddress import IPv4Address
 import anyio
 import anyio.lowlevel
 
-from distinv._util.eventloop import SocketReader
+from distinv._util.concurrency.eventloop import SocketReader
 from distinv._util.hosts import format_address
 from distinv.config import Limits, Network
 from distinv.errors import ConfigError

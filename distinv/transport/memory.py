@@ -14,7 +14,7 @@ from typing import Protocol
 import anyio
 import anyio.lowlevel
 
-from distinv._util.eventloop import Future, future_maker
+from distinv._util.concurrency.eventloop import Future, future_maker
 from distinv.config import Limits, Network
 from distinv.errors import ConfigError
 from distinv.transport.api import Address, Datagram, TransportContext

@@ -6,9 +6,9 @@ from ipaddress import ip_address
 
 import anyio
 
+from distinv._util.concurrency.own_thread import run_in_own_thread
+from distinv._util.concurrency.threads import native_getaddrinfo
 from distinv._util.hosts import format_address, host_rank
-from distinv._util.own_thread import run_in_own_thread
-from distinv._util.threads import native_getaddrinfo
 from distinv.errors import ConfigError
 from distinv.transport.api import Address
 from distinv.transport.interfaces import interface_index, ipv6_interfaces

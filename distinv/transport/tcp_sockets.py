@@ -10,7 +10,7 @@ from ipaddress import ip_address
 import anyio
 import anyio.lowlevel
 
-from distinv._util.descriptors import close_in_forked_child
+from distinv._util.disk.descriptors import close_in_forked_child
 from distinv.transport.api import Address
 from distinv.transport.sockets import (
     NOT_AN_ADDRESS,

@@ -19,8 +19,8 @@ import anyio
 import anyio.lowlevel
 from attrs import define
 
-from distinv._util.descriptors import close_in_forked_child
-from distinv._util.eventloop import SocketReader
+from distinv._util.concurrency.eventloop import SocketReader
+from distinv._util.disk.descriptors import close_in_forked_child
 from distinv._util.hosts import format_address
 from distinv.config import SECOND, Network
 from distinv.errors import ConfigError

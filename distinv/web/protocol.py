@@ -15,7 +15,7 @@ import httptools
 from starlette.types import Scope
 from uvicorn.protocols.http.httptools_impl import STATUS_LINE, HttpToolsProtocol
 
-from distinv._util.account import Account
+from distinv._util.socket_account import Account
 from distinv.transport.accounts import account_of_connection
 from distinv.transport.sockets import from_sockaddr
 from distinv.web.guards import FROM_OTHER_ACCOUNT

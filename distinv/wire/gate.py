@@ -9,7 +9,7 @@ from contextlib import suppress
 
 from attrs import frozen
 
-from distinv._util.account import Account
+from distinv._util.socket_account import Account
 from distinv.errors import BadDatagram
 from distinv.transport.api import Address
 from distinv.wire.codec import decode_untrusted

@@ -8,8 +8,8 @@ import re
 import stat
 from codecs import BOM_UTF8, BOM_UTF16_LE
 
-from distinv._util.paths import expand_home
-from distinv._util.settings import check_type
+from distinv._util.disk.paths import expand_home
+from distinv._util.setting_checks import check_type
 from distinv.credentials import Credential, is_credential, read_credential
 from distinv.errors import ConfigError
 from distinv.wire.seal import KEY_BYTES, KeySeal

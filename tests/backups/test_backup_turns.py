@@ -9,7 +9,7 @@ import pytest
 from support.polling import DEADLINE_S
 
 from distinv._util import platforms
-from distinv._util.paths import state_folder
+from distinv._util.disk.paths import state_folder
 from distinv.backups import job
 from distinv.backups.folder import BackupFolder
 

@@ -21,8 +21,8 @@ from support.file_cluster import FileCluster
 from support.polling import eventually_blocking
 from support.web.browser_shop import IN_BROWSER, launch
 
-from distinv._util.children import start_module
-from distinv._util.paths import state_folder
+from distinv._util.concurrency.children import start_module
+from distinv._util.disk.paths import state_folder
 from distinv.backups import job
 from distinv.backups.folder import BackupFolder
 from distinv.cli.main import main, make_parser

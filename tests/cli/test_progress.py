@@ -7,7 +7,7 @@ import pytest
 from support.cli.command_line import CommandLine
 
 from distinv import InventoryStore
-from distinv._util import progress
+from distinv._util.long_work import progress
 from distinv.runtime.maintenance.backup import back_up
 from distinv.runtime.maintenance.restore import restore
 from distinv.runtime.maintenance.verification import verify

@@ -22,7 +22,7 @@ from support.client.client_shop import GatedNetwork
 from support.sweeps import sweep
 
 from distinv import Cluster, sync
-from distinv._util.threads import _ThreadSignal
+from distinv._util.concurrency.threads import _ThreadSignal
 from distinv.client.loop_thread import LoopThread
 from distinv.errors import ConfigError, NoServer, OutcomeUnknown, WrongEventLoop
 from distinv.testing.cluster import quick
@@ -228,7 +228,7 @@ def assert_refused(sell):
 
 early = connect()
 early.available("MUG")
-from distinv._util.threads import uses_green_library
+from distinv._util.concurrency.threads import uses_green_library
 assert not uses_green_library()
 
 eventlet.monkey_patch()

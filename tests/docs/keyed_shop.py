@@ -9,7 +9,7 @@ from anyio.from_thread import start_blocking_portal
 from support.web.asgi_caller import Caller
 
 from distinv import new_key
-from distinv._util.eventloop import steady_loop
+from distinv._util.concurrency.eventloop import steady_loop
 from distinv.cli import connection
 from distinv.cli.main import main, make_parser
 from distinv.cli.options import CLUSTER_VARIABLE

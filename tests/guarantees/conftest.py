@@ -116,4 +116,4 @@ def _share_virtual_time_with_threads(patch: pytest.MonkeyPatch) -> None:
     """Give the blocking client's threads the clock of the servers' event loop."""
     virtual_time = asyncio.get_running_loop().time
     patch.setattr("distinv._util.clock.monotonic_s", virtual_time)
-    patch.setattr("distinv._util.eventloop.monotonic_s", virtual_time)
+    patch.setattr("distinv._util.concurrency.eventloop.monotonic_s", virtual_time)

@@ -9,7 +9,7 @@ from machinery.disk import Disk
 
 import distinv
 from distinv import InventoryStore
-from distinv._util.durable import replace_file, replacement, sync_path
+from distinv._util.disk.durable import replace_file, replacement, sync_path
 from distinv.cli.cluster.keys import write_secret
 from distinv.entry import NodeId
 from distinv.inventory.database.file import replace_store
@@ -125,4 +125,4 @@ def test_only_the_journal_bypasses_replace_file() -> None:
     """The journal keeps its new file open, and its own tests inject a fault into every step."""
     package = Path(distinv.__file__).parent
     users = {path for path in package.rglob("*.py") if b"platforms.replace(" in path.read_bytes()}
-    assert users == {package / "_util/durable.py", package / "storage/files.py"}
+    assert users == {package / "_util/disk/durable.py", package / "storage/files.py"}

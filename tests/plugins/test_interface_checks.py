@@ -11,7 +11,7 @@ import anyio
 import pytest
 
 from distinv import Cluster, InventoryClient, OutcomeUnknown, PluginError, hookimpl
-from distinv._util.exception_reports import DIRECTORY_VARIABLE
+from distinv._util.plugin_errors.exception_reports import DIRECTORY_VARIABLE
 from distinv.cli.doctor.diagnosis import diagnose
 from distinv.client.status_assembly import cluster_status
 from distinv.discovery.api import Discovery

@@ -8,7 +8,7 @@ import tomllib
 import msgspec
 
 from distinv import InventoryStore
-from distinv._util.paths import config_folder
+from distinv._util.disk.paths import config_folder
 from distinv.credentials.claims import Claims
 from distinv.inventory.database import opening
 from distinv.inventory.database.contents import StoreState

@@ -7,7 +7,7 @@ from typing import Any
 import anyio
 import pytest
 
-from distinv._util.steps import Steps, Stepwise
+from distinv._util.long_work.pausing import Steps, Stepwise
 from distinv.runtime import workers
 from distinv.server.background_jobs import RUNNING_MAX, BackgroundJobs
 

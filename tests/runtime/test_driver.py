@@ -13,7 +13,7 @@ from support.configs import with_timing
 from support.polling import DEADLINE_S
 
 from distinv import Config
-from distinv._util.work import report_work
+from distinv._util.long_work.signs_of_life import report_work
 from distinv.config import Limits
 from distinv.core.events import LogMessage, Write
 from distinv.entry import NO_BALLOT, ORIGIN, SnapshotHead, VoterSet

@@ -13,7 +13,7 @@ from support.polling import eventually
 from support.virtual_time import real_time
 
 from distinv import ConfigError, InvalidRequest, NoQuorum, PermissionDenied, new_key
-from distinv._util.paths import state_folder
+from distinv._util.disk.paths import state_folder
 from distinv.client.admin.initializing import _ask, initialize
 from distinv.config import SECOND
 from distinv.credentials import make_claims

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from distinv import Config, InventoryStore, calls
-from distinv._util.work import THIS_THREAD, report_work
+from distinv._util.long_work.signs_of_life import THIS_THREAD, report_work
 from distinv.inventory.apply import machine
 from distinv.runtime import long_turns
 from distinv.server.engine import Engine

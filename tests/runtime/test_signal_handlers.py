@@ -15,7 +15,7 @@ from support.runtime.stopped_server_kit import Log
 from support.virtual_time import both_loops
 
 from distinv import InventoryStore, StorageError, calls
-from distinv._util.progress import reporting_to
+from distinv._util.long_work.progress import reporting_to
 from distinv.inventory.apply import machine
 from distinv.inventory.apply.machine import StateMachine
 from distinv.runtime.maintenance.verification import verify

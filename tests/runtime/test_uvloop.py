@@ -5,7 +5,7 @@ from contextlib import closing
 import anyio
 import pytest
 
-from distinv._util.eventloop import Alarm
+from distinv._util.concurrency.eventloop import Alarm
 from distinv.testing.processes import ServerProcesses
 
 pytestmark = pytest.mark.anyio

@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 import anyio
 import attrs
 
-from distinv._util.paths import state_folder
+from distinv._util.disk.paths import state_folder
 from distinv.backups import job
 from distinv.backups.schedule import DailyBackups
 from distinv.config import MILLISECOND

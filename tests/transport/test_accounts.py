@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 from support.other_account import NEEDS_ROOT, OTHER_UID
 
-from distinv._util.account import Account
+from distinv._util.socket_account import Account
 from distinv.transport import accounts, socket_owners
 from distinv.transport.accounts import Senders, account_of_connection, can_tell_senders
 from distinv.transport.sockets import can_bind, family_of, from_sockaddr, open_socket, to_sockaddr

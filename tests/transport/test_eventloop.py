@@ -1,4 +1,4 @@
-"""Tests that `distinv._util.eventloop` behaves the same on every event loop."""
+"""Tests that `distinv._util.concurrency.eventloop` behaves the same on every event loop."""
 
 import asyncio
 import socket
@@ -8,7 +8,7 @@ from contextvars import ContextVar
 import anyio
 import pytest
 
-from distinv._util.eventloop import Alarm, SocketReader, future_maker
+from distinv._util.concurrency.eventloop import Alarm, SocketReader, future_maker
 
 pytestmark = pytest.mark.anyio
 

@@ -4,7 +4,7 @@ from random import Random
 
 import pytest
 
-from distinv._util.account import Account
+from distinv._util.socket_account import Account
 from distinv.config import Limits, Timing
 from distinv.entry import NodeId
 from distinv.wire.codec import encode

@@ -8,7 +8,7 @@ import sys
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
-from distinv._util.paths import expand_home
+from distinv._util.disk.paths import expand_home
 from distinv.cli.cluster.keys import make_stdout_private, write_secret
 from distinv.cli.connection import with_client
 from distinv.cli.options import Commands, add_client, add_json

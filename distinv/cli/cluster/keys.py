@@ -10,8 +10,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from distinv._util.durable import sync_descriptor, sync_path
-from distinv._util.paths import expand_home
+from distinv._util.disk.durable import sync_descriptor, sync_path
+from distinv._util.disk.paths import expand_home
 from distinv.cli.cluster.status import describe_key
 from distinv.cli.connection import with_client
 from distinv.cli.options import Commands, add_client, add_json

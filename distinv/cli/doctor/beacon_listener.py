@@ -12,10 +12,10 @@ from random import Random
 import anyio
 from attrs import define, evolve, field, frozen
 
-from distinv._util.blame import blaming
 from distinv._util.clock import monotonic_us
 from distinv._util.entropy import random_id
 from distinv._util.hosts import host_rank
+from distinv._util.plugin_errors.startup_failures import blaming
 from distinv.cli.options import client_transport_of, config_of, secret_of, transport_of
 from distinv.config import Config, Network
 from distinv.credentials import Credential

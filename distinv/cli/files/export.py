@@ -6,8 +6,8 @@ import argparse
 import sys
 from typing import TYPE_CHECKING
 
+from distinv._util.disk.paths import expand_home
 from distinv._util.messages import FOR_EXCEL, USE_ORDER_DATES, translate
-from distinv._util.paths import expand_home
 from distinv.cli.connection import with_client
 from distinv.cli.files.file_options import separator_of
 from distinv.cli.options import Commands, add_client, add_partitions

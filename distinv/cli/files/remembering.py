@@ -13,7 +13,7 @@ from urllib.parse import quote
 
 from attrs import evolve, frozen
 
-from distinv._util.paths import config_folder
+from distinv._util.disk.paths import config_folder
 from distinv.cli.migrations.remembered import (
     GUESSED_FROM_CELLS,
     load_old_mappings,

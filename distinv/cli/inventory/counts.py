@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 from typing import TYPE_CHECKING
 
-from distinv._util.paths import expand_home
+from distinv._util.disk.paths import expand_home
 from distinv.cli.files.commands import report_questions, run_import
 from distinv.cli.files.file_options import add_reading
 from distinv.cli.inventory.common import (

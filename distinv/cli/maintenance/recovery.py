@@ -9,7 +9,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from distinv._util.paths import real_path
+from distinv._util.disk.paths import real_path
 from distinv._util.times import format_time
 from distinv.cli.connection import with_client
 from distinv.cli.options import (

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import msgspec
 
-from distinv._util.paths import config_folder
+from distinv._util.disk.paths import config_folder
 from distinv.errors import InvalidRequest
 from distinv.layout import IGNORE, Layout
 from distinv.model import Question

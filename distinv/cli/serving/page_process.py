@@ -18,7 +18,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from distinv._util.children import input_lines
+from distinv._util.concurrency.children import input_lines
 from distinv.backups.status import BackupStatus
 from distinv.cli.serving import web
 

@@ -13,7 +13,7 @@ from io import BytesIO
 from pathlib import Path
 from typing import IO
 
-from distinv._util.children import subprocess_module
+from distinv._util.concurrency.children import subprocess_module
 from distinv._util.messages import Message
 from distinv.errors import AnswerNeeded, ConfigError, InvalidRequest, StorageError
 from distinv.files.formats import workbook_loader as loader

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from distinv._util.durable import FileDurability, replacement
+from distinv._util.disk.durable import FileDurability, replacement
 from distinv._util.messages import Message
 from distinv.errors import InvalidRequest
 from distinv.files.formats.cell_formats import INVISIBLE

@@ -10,7 +10,7 @@ so a new count may supersede it.
 
 from typing import NamedTuple
 
-from distinv._util.work import reporting_work
+from distinv._util.long_work.signs_of_life import reporting_work
 from distinv.inventory.apply.stocktake_rows import find_open, indexes_of
 from distinv.inventory.apply.transaction import OperationRejected, Transaction
 from distinv.inventory.protocol.commands import AddToCount, RecordCount

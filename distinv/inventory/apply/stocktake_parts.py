@@ -12,7 +12,7 @@ never rejected for any of this.
 
 from msgspec.structs import astuple, replace
 
-from distinv._util.work import reporting_work
+from distinv._util.long_work.signs_of_life import reporting_work
 from distinv.inventory.apply import between_parts, counting, stocktake_rows
 from distinv.inventory.apply.timeline import Timeline
 from distinv.inventory.apply.transaction import OperationRejected, Transaction

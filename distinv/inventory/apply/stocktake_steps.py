@@ -9,7 +9,7 @@ from operator import attrgetter
 
 from msgspec.structs import replace
 
-from distinv._util.work import reporting_work
+from distinv._util.long_work.signs_of_life import reporting_work
 from distinv.inventory.apply import stocktake_rows
 from distinv.inventory.apply.amounts import Amounts
 from distinv.inventory.apply.holds import release

@@ -12,8 +12,8 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from distinv._util import platforms
-from distinv._util.progress import report
-from distinv._util.scratch import scratch_dir
+from distinv._util.disk.scratch import scratch_dir
+from distinv._util.long_work.progress import report
 from distinv.errors import ConfigError, StorageError, StoreDamaged
 from distinv.inventory.database.damage import is_damage
 from distinv.inventory.database.file import is_half_replaced, sync_directory, sync_file

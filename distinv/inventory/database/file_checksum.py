@@ -10,9 +10,9 @@ import os
 from io import BufferedIOBase
 from pathlib import Path
 
-from distinv._util.paths import real_path
-from distinv._util.progress import report
-from distinv._util.reading import naming
+from distinv._util.disk.failing_reads import naming
+from distinv._util.disk.paths import real_path
+from distinv._util.long_work.progress import report
 from distinv.errors import StoreDamaged
 
 _HEADER_BYTES = 100

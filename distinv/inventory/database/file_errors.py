@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from distinv._util.reading import UNREADABLE
+from distinv._util.disk.failing_reads import UNREADABLE
 from distinv.errors import StorageError
 from distinv.storage.failures import DISK_FULL
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from distinv._util.progress import tracked
+from distinv._util.long_work.progress import tracked
 from distinv.config import Limits
 from distinv.inventory.database.contents import Database, StoreState
 from distinv.inventory.database.replay import tracked_records

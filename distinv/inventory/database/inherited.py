@@ -10,8 +10,8 @@ import sqlite3
 from contextlib import closing, suppress
 from typing import NamedTuple
 
-from distinv._util.descriptors import Descriptor
-from distinv._util.forks import process_key
+from distinv._util.concurrency.forks import process_key
+from distinv._util.disk.descriptors import Descriptor
 from distinv.inventory.database.wal_guard import forbid_deleting_wal
 
 

@@ -4,7 +4,7 @@ import sqlite3
 from collections.abc import Callable
 from pathlib import Path
 
-from distinv._util.progress import report
+from distinv._util.long_work.progress import report
 from distinv.errors import StorageError
 from distinv.inventory.database.check import problems
 from distinv.inventory.database.contents import Database, read_state

@@ -18,7 +18,7 @@ Invariants:
 
 from collections.abc import Iterator
 
-from distinv._util.work import reporting_work
+from distinv._util.long_work.signs_of_life import reporting_work
 from distinv.inventory.ledger.ledger_blocks import LAST_SEQ, Row
 from distinv.inventory.ledger.ledger_outlines import Outline, Outlines, may_inherit_reference
 from distinv.inventory.ledger.ledger_reversals import ReversalTracer

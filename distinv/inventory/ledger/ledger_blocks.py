@@ -16,7 +16,7 @@ from typing import TypeAlias
 
 import msgspec
 
-from distinv._util.work import report_work
+from distinv._util.long_work.signs_of_life import report_work
 from distinv.errors import StoreDamaged
 from distinv.inventory.database.contents import Database
 from distinv.inventory.ledger.ledger_cache import SizedCache

@@ -8,7 +8,7 @@ and the movements whose cause differs from `causes.evident_cause`.
 import msgspec
 from msgspec.structs import asdict, replace
 
-from distinv._util.work import reporting_work
+from distinv._util.long_work.signs_of_life import reporting_work
 from distinv.config import Limits
 from distinv.errors import StoreDamaged
 from distinv.inventory.ledger.inheritance_index import InheritanceIndex

@@ -9,7 +9,7 @@ from operator import attrgetter
 
 import msgspec
 
-from distinv._util.work import report_work
+from distinv._util.long_work.signs_of_life import report_work
 from distinv.errors import StoreDamaged
 from distinv.inventory.ledger.ledger_blocks import Row
 from distinv.inventory.ledger.ledger_cache import SizedCache

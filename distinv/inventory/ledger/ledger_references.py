@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator
 from heapq import merge
 from itertools import groupby, islice
 
-from distinv._util.work import report_work
+from distinv._util.long_work.signs_of_life import report_work
 from distinv.inventory.database.table import Table
 from distinv.inventory.ledger.ledger_outlines import Outlines, may_inherit_reference
 from distinv.inventory.ledger.ledger_reversals import DEPTH_MAX

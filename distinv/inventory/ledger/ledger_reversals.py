@@ -10,7 +10,7 @@ back as returned, and shipped goods can be left out of the stock.
 
 import msgspec
 
-from distinv._util.work import report_work
+from distinv._util.long_work.signs_of_life import report_work
 from distinv.inventory.ledger.ledger_outlines import Outline, Outlines, OutlineStep
 from distinv.inventory.protocol import causes, reasons
 from distinv.inventory.protocol.causes import Breakdown, combined, negated

@@ -10,7 +10,7 @@ from typing import NamedTuple, TypeAlias
 
 from msgspec.structs import replace
 
-from distinv._util.work import report_work
+from distinv._util.long_work.signs_of_life import report_work
 from distinv.inventory.ledger.ledger_outlines import Outline, Outlines, OutlineStep
 from distinv.inventory.ledger.ledger_reversals import DEPTH_MAX, ReversalTracer
 from distinv.inventory.protocol.history import UNDO_REFERENCE, Kind

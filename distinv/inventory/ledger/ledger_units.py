@@ -4,7 +4,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Iterable
 from itertools import pairwise
 
-from distinv._util.work import report_work, reporting_work
+from distinv._util.long_work.signs_of_life import report_work, reporting_work
 from distinv.inventory.database.replay import StoredReplay
 from distinv.inventory.ledger.ledger_outlines import has_kind
 from distinv.inventory.ledger.ledger_table import measure_in

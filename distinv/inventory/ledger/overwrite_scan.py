@@ -9,7 +9,7 @@ None of this is replicated state, and no answer depends on what was asked before
 
 from attrs import Factory, define
 
-from distinv._util.work import report_work
+from distinv._util.long_work.signs_of_life import report_work
 from distinv.inventory.ledger.ledger_table import LedgerTable
 from distinv.inventory.protocol.history import Counted, Kind, Record, previous_in_chain
 from distinv.inventory.protocol.level_key import LevelKey

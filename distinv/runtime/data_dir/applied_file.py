@@ -17,9 +17,9 @@ from typing import NamedTuple
 from zlib import crc32
 
 from distinv._util import platforms
-from distinv._util.descriptors import Descriptor
+from distinv._util.disk.descriptors import Descriptor
+from distinv._util.disk.permissions import PRIVATE
 from distinv._util.field_types import HASH_BYTES
-from distinv._util.permissions import PRIVATE
 from distinv._util.platforms import positional_io
 from distinv.storage.failures import disk_failure
 

@@ -25,7 +25,7 @@ from contextlib import suppress
 from itertools import count
 from pathlib import Path
 
-from distinv._util.permissions import PRIVATE_DIRECTORY
+from distinv._util.disk.permissions import PRIVATE_DIRECTORY
 from distinv.inventory.database.file import sync_directory
 from distinv.runtime.data_dir import own_files
 from distinv.runtime.data_dir.old_data import archives_of_lost_journals

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from attrs import define
 
-from distinv._util.durable import replacement
+from distinv._util.disk.durable import replacement
 from distinv.errors import StorageError
 from distinv.storage.failures import disk_failure
 from distinv.wire.keyring import Keyring

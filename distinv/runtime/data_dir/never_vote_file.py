@@ -6,7 +6,7 @@ server <16 hex digits> since <index of a voter set>
 import re
 from pathlib import Path
 
-from distinv._util.durable import sync_path
+from distinv._util.disk.durable import sync_path
 from distinv.entry import NodeId
 from distinv.runtime.data_dir.small_files import save_text
 from distinv.storage.failures import disk_failure

@@ -17,8 +17,8 @@ import errno
 from collections.abc import Sequence
 from pathlib import Path
 
-from distinv._util.permissions import PRIVATE_DIRECTORY
-from distinv._util.reading import copy_readable
+from distinv._util.disk.failing_reads import copy_readable
+from distinv._util.disk.permissions import PRIVATE_DIRECTORY
 from distinv.entry import NodeId
 from distinv.inventory.database.file import sync_directory, sync_file
 from distinv.runtime.data_dir import own_files

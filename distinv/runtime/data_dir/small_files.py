@@ -5,8 +5,8 @@ from pathlib import Path
 
 import msgspec
 
-from distinv._util.durable import replacement
-from distinv._util.permissions import create_private, keep_mode
+from distinv._util.disk.durable import replacement
+from distinv._util.disk.permissions import create_private, keep_mode
 from distinv.runtime.maintenance.ownership import give
 from distinv.storage.failures import disk_failure
 

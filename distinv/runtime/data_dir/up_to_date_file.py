@@ -13,7 +13,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from distinv._util.permissions import PRIVATE
+from distinv._util.disk.permissions import PRIVATE
 from distinv.runtime.maintenance.ownership import give
 
 if TYPE_CHECKING:

@@ -5,7 +5,7 @@ from pathlib import Path
 
 from attrs import evolve
 
-from distinv._util.paths import real_path
+from distinv._util.disk.paths import real_path
 from distinv.errors import ConfigError, StorageError
 from distinv.inventory.database.backup import write_backup
 from distinv.inventory.database.contents import read_state

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from distinv._util.reading import copy_file
+from distinv._util.disk.failing_reads import copy_file
 from distinv.inventory.database.copying import copy_in_use, publish, staging
 from distinv.inventory.database.read_only import side_file
 

@@ -28,7 +28,7 @@ from typing import Any
 from attrs import frozen
 from msgspec.structs import replace
 
-from distinv._util.progress import report
+from distinv._util.long_work.progress import report
 from distinv.api import query_builders
 from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend, backend_of

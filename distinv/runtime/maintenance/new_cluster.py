@@ -13,10 +13,10 @@ from pathlib import Path
 
 from attrs import evolve
 
+from distinv._util.disk.paths import real_path
+from distinv._util.disk.permissions import PRIVATE_DIRECTORY
 from distinv._util.entropy import random_id
-from distinv._util.paths import real_path
-from distinv._util.permissions import PRIVATE_DIRECTORY
-from distinv._util.progress import report
+from distinv._util.long_work.progress import report
 from distinv.config import Limits, text_name
 from distinv.entry import ClusterId, NodeId, Position, Voter, VoterSet
 from distinv.errors import ConfigError, StorageError, StoreDamaged

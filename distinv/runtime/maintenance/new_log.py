@@ -12,9 +12,9 @@ from pathlib import Path
 import anyio.to_thread
 from attrs import evolve
 
+from distinv._util.disk.scratch import scratch_dir
 from distinv._util.entropy import random_id
-from distinv._util.progress import report
-from distinv._util.scratch import scratch_dir
+from distinv._util.long_work.progress import report
 from distinv.errors import ConfigError, LogUnavailable
 from distinv.inventory.database.snapshot import Snapshot, write_snapshot
 from distinv.plugins.manager import Plugins

@@ -16,9 +16,9 @@ from pathlib import Path
 from attrs import evolve
 
 from distinv._util import platforms
-from distinv._util.progress import tracked
-from distinv._util.reading import copy_file
-from distinv._util.scratch import scratch_dir
+from distinv._util.disk.failing_reads import copy_file
+from distinv._util.disk.scratch import scratch_dir
+from distinv._util.long_work.progress import tracked
 from distinv.config import Limits
 from distinv.entry import Position
 from distinv.errors import ConfigError, CorruptLog, StorageError

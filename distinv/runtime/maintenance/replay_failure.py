@@ -11,7 +11,7 @@ from pathlib import Path
 
 from attrs import frozen
 
-from distinv._util.progress import tracked
+from distinv._util.long_work.progress import tracked
 from distinv.entry import Entry, EntryKind
 from distinv.errors import StorageError, UpgradeNeeded
 from distinv.inventory.apply.machine import StateMachine

@@ -17,7 +17,7 @@ import msgspec
 from attrs import frozen
 from msgspec.structs import replace
 
-from distinv._util.progress import report
+from distinv._util.long_work.progress import report
 from distinv._util.times import format_time
 from distinv.api.arguments import time_us_of
 from distinv.entry import EntryKind, make_entry

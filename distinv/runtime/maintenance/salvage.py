@@ -8,7 +8,7 @@ from pathlib import Path
 from attrs import evolve, frozen
 from msgspec.structs import replace
 
-from distinv._util.reading import copy_file, copy_readable
+from distinv._util.disk.failing_reads import copy_file, copy_readable
 from distinv.entry import Entry
 from distinv.errors import ConfigError, InsufficientStock, StorageError, StoreDamaged
 from distinv.inventory.apply.entries import Applied

@@ -4,7 +4,7 @@ from pathlib import Path
 
 from attrs import frozen
 
-from distinv._util.progress import report
+from distinv._util.long_work.progress import report
 from distinv.entry import Position
 from distinv.errors import ConfigError, StoreDamaged
 from distinv.inventory.database.contents import Database, StoreState, read_state

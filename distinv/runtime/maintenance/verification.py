@@ -7,9 +7,9 @@ from pathlib import Path
 
 from attrs import evolve, frozen
 
-from distinv._util.progress import report
-from distinv._util.scratch import remove_abandoned, scratch_dir
-from distinv._util.settings import checked_path
+from distinv._util.disk.scratch import remove_abandoned, scratch_dir
+from distinv._util.long_work.progress import report
+from distinv._util.setting_checks import checked_path
 from distinv.entry import EntryKind, decode_voters
 from distinv.errors import ConfigError, CorruptLog, StorageError, StoreDamaged
 from distinv.inventory.database.check import problems

@@ -31,7 +31,7 @@ from random import Random
 from zlib import crc32
 
 from distinv._util.field_types import NUMBER_MAX
-from distinv._util.plugin_results import required_result
+from distinv._util.plugin_errors.missing_results import required_result
 from distinv._util.throttle import Throttle
 from distinv.core import events
 from distinv.entry import Ballot, NodeId

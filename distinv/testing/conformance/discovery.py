@@ -9,8 +9,8 @@ from typing import ClassVar, Self
 import anyio
 from attrs import define, field
 
-from distinv._util.eventloop import close_shielded
-from distinv._util.plugin_results import required_result
+from distinv._util.concurrency.eventloop import close_shielded
+from distinv._util.plugin_errors.missing_results import required_result
 from distinv.config import Network
 from distinv.discovery.api import Discovery, DiscoveryContext, DiscoveryFactory, Refreshing
 from distinv.testing.conformance.loops import ATTEMPT_S, ATTEMPTS, DEADLINE_S, LoopSuite

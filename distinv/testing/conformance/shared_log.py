@@ -9,7 +9,7 @@ from typing import ClassVar, Self
 import anyio
 import pytest
 
-from distinv._util.plugin_results import required_result
+from distinv._util.plugin_errors.missing_results import required_result
 from distinv.errors import LogUnavailable
 from distinv.sharedlog.api import VALUE_BYTES_MAX, LogContext, LogFactory, LogRecord, SharedLog
 from distinv.testing.conformance.loops import DEADLINE_S, LoopSuite

@@ -13,7 +13,7 @@ from typing import ClassVar, Self
 
 import pytest
 
-from distinv._util.plugin_results import required_result
+from distinv._util.plugin_errors.missing_results import required_result
 from distinv.entry import NO_BALLOT, ORIGIN, Ballot, Entry
 from distinv.errors import StorageError
 from distinv.storage.api import (

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 
 from attrs import evolve, frozen
 
-from distinv._util.exception_reports import format_traceback
+from distinv._util.plugin_errors.exception_reports import format_traceback
 from distinv.core.events import InvariantBroken
 from distinv.election.api import ElectionFactory
 from distinv.election.bully import Bully

@@ -5,7 +5,7 @@ import sys
 
 PROGRAM = """
 import os
-from distinv._util.forks import process_key
+from distinv._util.concurrency.forks import process_key
 
 os.getpid = lambda: 7
 inherited = process_key()

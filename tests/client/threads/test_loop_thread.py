@@ -172,7 +172,7 @@ answered = _thread.allocate_lock()
 answered.acquire()
 from gevent import monkey
 monkey.patch_all()
-import anyio, distinv._util.threads, gevent, socket, sys
+import anyio, distinv._util.concurrency.threads, gevent, socket, sys
 from contextlib import nullcontext
 from distinv.client.loop_thread import LoopThread
 from distinv.transport.resolve import _lookup
@@ -190,7 +190,7 @@ if sys.argv[1] == "custom":
             self.close = gevent.spawn(gevent.sleep, 3_600).kill
 
     gevent.config.resolver = WithTimer
-    distinv._util.threads._SLOW_LOOKUP_S = 3_600
+    distinv._util.concurrency.threads._SLOW_LOOKUP_S = 3_600
 
 async def abandon_lookup():
     async with anyio.create_task_group() as group:

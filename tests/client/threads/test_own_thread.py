@@ -7,7 +7,7 @@ from contextlib import ExitStack
 import anyio
 import pytest
 
-from distinv._util.own_thread import run_in_own_thread
+from distinv._util.concurrency.own_thread import run_in_own_thread
 
 pytestmark = pytest.mark.anyio
 

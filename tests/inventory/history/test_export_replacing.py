@@ -54,7 +54,7 @@ def test_replacing_tries_to_sync_the_directory(old: Path, monkeypatch: pytest.Mo
         synced.append((os.fstat(descriptor).st_ino, old.read_text()))
         raise OSError
 
-    monkeypatch.setattr("distinv._util.durable.sync_descriptor", unsupported)
+    monkeypatch.setattr("distinv._util.disk.durable.sync_descriptor", unsupported)
     with writing.replacing(old) as part:
         part.write_text("new")
     assert synced == [(old.parent.stat().st_ino, "new")]

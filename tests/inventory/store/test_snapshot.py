@@ -14,7 +14,7 @@ import msgspec
 import pytest
 from support.inventory.inventory_kit import BALLOT, VOTERS, Log, outcome
 
-from distinv._util import durable
+from distinv._util.disk import durable
 from distinv.api import calls
 from distinv.entry import NO_BALLOT, NO_HASH, Position, SnapshotHead, VoterSet
 from distinv.errors import StorageError

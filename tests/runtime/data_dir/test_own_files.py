@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from distinv._util import reading
+from distinv._util.disk import failing_reads
 from distinv.config import Limits
 from distinv.runtime.data_dir import kept_stores, old_data
 from distinv.runtime.snapshots import STORE_FILE, FileSnapshots
@@ -114,7 +114,7 @@ def test_nothing_is_deleted_through_a_link(tmp_path, free_all):
 
 def test_journal_on_another_disk_is_archived_despite_a_bad_sector(tmp_path, monkeypatch):
     def read_bad_sector(path):
-        yield reading.Chunk(offset=0, size_bytes=100, data=None)
+        yield failing_reads.Chunk(offset=0, size_bytes=100, data=None)
 
     def replace_within_a_disk(source, target):
         if source.parent.is_symlink():
@@ -124,7 +124,7 @@ def test_journal_on_another_disk_is_archived_despite_a_bad_sector(tmp_path, monk
     create(tmp_path, f"disk/{SEGMENT}", f"node/{STORE_FILE}")
     (tmp_path / "node/journal").symlink_to(tmp_path / "disk/journal")
     monkeypatch.setattr(Path, "replace", replace_within_a_disk)
-    monkeypatch.setattr(reading, "read_chunks", read_bad_sector)
+    monkeypatch.setattr(failing_reads, "read_chunks", read_bad_sector)
     old_data.set_aside(tmp_path / "node", LOST)
     assert (tmp_path / "node/journal").is_symlink()
     assert files_in(tmp_path / "disk") == set()

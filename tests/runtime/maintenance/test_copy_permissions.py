@@ -14,7 +14,7 @@ from support.file_cluster import FileCluster, running
 from support.runtime.stopped_server_kit import START_US, Log
 
 from distinv import InventoryStore, Limits, calls
-from distinv._util.progress import reporting_to
+from distinv._util.long_work.progress import reporting_to
 from distinv.inventory.database.snapshot import write_snapshot
 from distinv.runtime.data_dir.small_files import save_text
 from distinv.runtime.maintenance.backup import back_up, back_up_store

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from support.configs import with_timing
 
 from distinv import InventoryClient, Unavailable
-from distinv._util.progress import reporting_to
+from distinv._util.long_work.progress import reporting_to
 from distinv.api.backend import backend_of
 from distinv.inventory.database.snapshot import SnapshotBytes
 from distinv.runtime.maintenance.download import download_backup

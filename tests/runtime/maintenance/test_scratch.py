@@ -16,8 +16,8 @@ import pytest
 from support.configs import NEVER_FLUSHES
 from support.file_cluster import FileCluster, running
 
-from distinv._util import scratch
-from distinv._util.scratch import remove_abandoned, scratch_dir
+from distinv._util.disk import scratch
+from distinv._util.disk.scratch import remove_abandoned, scratch_dir
 from distinv.runtime.maintenance.backup import back_up
 from distinv.runtime.maintenance.verification import verify
 from distinv.testing.conformance.storage_fixtures import copy_live

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from support.runtime.stopped_server_kit import SOLE, Log, Syncs, names_in
 
 from distinv import ConfigError, InventoryStore, StorageError, StoreDamaged, calls
-from distinv._util.progress import reporting_to
+from distinv._util.long_work.progress import reporting_to
 from distinv.entry import SnapshotHead
 from distinv.inventory.database.contents import write_state
 from distinv.inventory.database.schema import open_second

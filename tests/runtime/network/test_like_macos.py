@@ -20,7 +20,7 @@ from attrs import define, evolve, field
 
 import distinv
 from distinv import Cluster, ConfigError, InventoryClient, config
-from distinv._util.durable import sync_descriptor
+from distinv._util.disk.durable import sync_descriptor
 from distinv.config import Network
 from distinv.discovery import beacon
 from distinv.discovery.api import DiscoveryContext

@@ -10,8 +10,8 @@ from functools import partial
 
 from msgspec.structs import replace
 
+from distinv._util.long_work.progress import report
 from distinv._util.messages import Message
-from distinv._util.progress import report
 from distinv.api import query_builders
 from distinv.api.backend import Backend
 from distinv.api.history.commands import PastCommand, PastEffect

@@ -10,8 +10,8 @@ from contextlib import suppress
 from functools import partial
 from itertools import product
 
+from distinv._util.long_work.progress import report
 from distinv._util.messages import Message, text_of
-from distinv._util.progress import report
 from distinv.api import calls, query_builders
 from distinv.api.backend import Backend
 from distinv.api.history.mentions import Subject

@@ -6,7 +6,7 @@ from typing import Any, get_args
 from attrs import evolve
 
 from distinv._util.messages import Message, join_messages
-from distinv._util.settings import checked_flag
+from distinv._util.setting_checks import checked_flag
 from distinv.api.arguments import time_us_of
 from distinv.errors import InvalidRequest
 from distinv.files.formats.cells import check_separator

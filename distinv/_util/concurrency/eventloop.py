@@ -28,7 +28,7 @@ from distinv.errors import ConfigError
 if TYPE_CHECKING:
     import asyncio
 
-    from distinv._util.prompt_future import PromptFuture
+    from distinv._util.concurrency.prompt_future import PromptFuture
 
 _GUESSES = 7
 """Number of waits for which the only readable socket is assumed to stay the only one."""
@@ -308,7 +308,7 @@ class SocketReader[T]:
                 loop.add_reader(bound, self._on_readable, read)
         except NotImplementedError:  # The default loop on Windows has no readers.
             return False
-        from distinv._util.prompt_future import PromptFuture  # It imports asyncio.
+        from distinv._util.concurrency.prompt_future import PromptFuture  # It imports asyncio.
 
         self._loop = loop
         self._new_waiter = PromptFuture

@@ -19,8 +19,8 @@ from secrets import token_hex
 from tempfile import gettempdir
 
 from distinv._util import platforms
-from distinv._util.children import subprocess_module
-from distinv._util.paths import real_path
+from distinv._util.concurrency.children import subprocess_module
+from distinv._util.disk.paths import real_path
 
 _PREFIX = ".distinv-scratch-"
 _NAME = re.compile(re.escape(_PREFIX) + "[0-9a-f]{16}")

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from distinv._util.exception_reports import report_exception, report_if_unexpected
+from distinv._util.plugin_errors.exception_reports import report_exception, report_if_unexpected
 from distinv.errors import DistinvError, PluginError
 
 

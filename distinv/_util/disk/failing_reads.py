@@ -7,9 +7,9 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
-from distinv._util.permissions import create_private
+from distinv._util.disk.permissions import create_private
+from distinv._util.long_work.progress import report
 from distinv._util.platforms import positional_io
-from distinv._util.progress import report
 
 UNREADABLE = (errno.EIO, errno.EBADMSG)
 """The errors for a bad sector, or for a block that fails the file system's checksum."""

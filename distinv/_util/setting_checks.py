@@ -14,7 +14,7 @@ from typing import Any, TypeAlias
 
 import attrs
 
-from distinv._util.paths import expand_home
+from distinv._util.disk.paths import expand_home
 from distinv.errors import ConfigError, DistinvError
 
 _Error: TypeAlias = type[DistinvError]

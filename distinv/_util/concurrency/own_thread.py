@@ -9,7 +9,7 @@ from threading import Thread
 
 import anyio
 
-from distinv._util.threads import start_native_thread
+from distinv._util.concurrency.threads import start_native_thread
 
 
 async def run_in_own_thread[T](work: Callable[[], T], name: str, *, native: bool = False) -> T:

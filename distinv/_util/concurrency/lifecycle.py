@@ -15,7 +15,7 @@ from typing import Self
 
 import anyio
 
-from distinv._util.eventloop import close_stack, is_trio, start_free_task, task_check
+from distinv._util.concurrency.eventloop import close_stack, is_trio, start_free_task, task_check
 from distinv.errors import ConfigError, WrongEventLoop
 
 LOGGER = logging.getLogger("distinv")

@@ -12,7 +12,7 @@ from pathlib import Path
 from weakref import WeakSet, WeakValueDictionary
 
 from distinv._util import platforms
-from distinv._util.forks import process_key
+from distinv._util.concurrency.forks import process_key
 from distinv._util.platforms import positional_io
 
 _CLOSED = -1

@@ -2,7 +2,7 @@
 
 from typing import NoReturn
 
-from distinv._util.exception_reports import report_exception
+from distinv._util.plugin_errors.exception_reports import report_exception
 from distinv.errors import PluginError
 
 _ACTIONS = {

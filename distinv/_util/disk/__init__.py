@@ -1,0 +1,1 @@
+"""Paths, descriptors and files. `durable` has the syncs on which all durability relies."""
