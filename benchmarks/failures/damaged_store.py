@@ -79,7 +79,7 @@ class Shop:
             calls.put_item(sku, unit="each", barcodes=[f"code-{sku}"]),
             calls.set_on_hand(sku, 50, reason="count", force=True),
             calls.transfer({sku: 5}, "main", "back"),
-            calls.set_thresholds(sku, reorder_point=number % 2 * 60),
+            calls.set_reorder_point(sku, reorder_point=number % 2 * 60),
             calls.reserve({sku: 2}, ttl=3_600 if number % 2 else 1, reference=sku),
             calls.record_count(1, {sku: 44}),
         ]

@@ -64,7 +64,7 @@ def _stock_items(store: InventoryStore, skus: list[str], rng: random.Random) -> 
     for shop in SHOPS:
         store.receive({sku: rng.randint(20, 60) for sku in skus}, location=shop)
     points = {sku: 900 if rng.random() < 0.05 else 100 for sku in skus}
-    store.execute([calls.set_thresholds(sku, reorder_point=points[sku]) for sku in skus])
+    store.execute([calls.set_reorder_point(sku, reorder_point=points[sku]) for sku in skus])
 
 
 def _trade(store: InventoryStore, skus: list[str], rng: random.Random) -> None:

@@ -68,7 +68,7 @@ def archive_large_commands(shop):
     skus = shop.put_items(40)
     units = dict.fromkeys(skus, 1)
     shop.run(calls.receive(dict.fromkeys(skus, 9)))
-    shop.run(*[calls.set_thresholds(sku, reorder_point=1) for sku in skus])
+    shop.run(*[calls.set_reorder_point(sku, reorder_point=1) for sku in skus])
     shop.run(calls.reserve(units, ttl=60))
     applied = shop.run(calls.apply_count(shop.stocktake(10, **dict.fromkeys(skus, 8))))
     shop.run(calls.reverse(applied))
@@ -254,7 +254,7 @@ def staged_keys(shop):
 
 def test_stage_has_the_balances_of_reorder_points_and_reservations():
     shop = History(5)
-    both = shop.run(calls.set_thresholds("MUG", reorder_point=1), calls.reserve({"MUG": 1}))
+    both = shop.run(calls.set_reorder_point("MUG", reorder_point=1), calls.reserve({"MUG": 1}))
     shop.run(shop.archiving(both, step_lines=1))
     assert staged_keys(shop) == [
         balance_key("thresholds", "MUG"),

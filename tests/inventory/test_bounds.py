@@ -42,7 +42,7 @@ def test_rollback_restores_a_deleted_and_recreated_location(
 
 
 def test_rollback_restores_a_recreated_item_with_its_reorder_point(shop: CheckedStore) -> None:
-    shop.set_thresholds("A", reorder_point=0)
+    shop.set_reorder_point("A", reorder_point=0)
     with pytest.raises(InsufficientStock):
         shop.execute(
             [
@@ -130,7 +130,7 @@ def test_largest_reorder_point_survives_a_snapshot() -> None:
     log.set_voters()
     session = log.open()
     log.send(session, 1, calls.put_item("A"))
-    log.send(session, 2, calls.set_thresholds("A", reorder_point=2**63 - 1))
+    log.send(session, 2, calls.set_reorder_point("A", reorder_point=2**63 - 1))
     snapshot = log.machine.snapshot_writer(None)()  # type: ignore[arg-type]
     assert isinstance(snapshot, SnapshotBytes)
     data = snapshot.read(0, snapshot.size_bytes)

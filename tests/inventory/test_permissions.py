@@ -49,7 +49,7 @@ NEEDS: list[tuple[str, Call[Any]]] = [
     ("count", calls.apply_count(1)),
     ("count", calls.reverse(3)),
     ("catalogue", calls.put_item("CUP")),
-    ("catalogue", calls.set_thresholds("MUG", reorder_point=3)),
+    ("catalogue", calls.set_reorder_point("MUG", reorder_point=3)),
 ]
 ELSEWHERE: list[Call[Any]] = [
     calls.ship({"MUG": 1}, location="shop-2"),

@@ -249,7 +249,7 @@ def add_unrelated(store: InventoryStore, prefix: str, size: int) -> None:
             setup.append(calls.put_item(sku, barcodes=[f"code-{sku}"]))
             setup.append(calls.receive({sku: 20}))
             setup.append(calls.receive({sku: 20}, location=location))
-            setup.append(calls.set_thresholds(sku, reorder_point=1))
+            setup.append(calls.set_reorder_point(sku, reorder_point=1))
         store.execute(setup)
         store.reverse(store.ship(order, reference=location, idempotency_key=location))
         store.fulfill(store.reserve(order, reference=location))
@@ -273,7 +273,7 @@ def add_mugs(store: InventoryStore, clock: Clock, shop: PreparedStore) -> None:
         store.receive({"MUG": 100, "MUG-COUNTED": 100, "MUG-LOW": 2}, location=location)
     store.put_location("returns", sellable=False)
     store.receive({"MUG-LOW": 1}, location="returns")  # Too little to start from the low items.
-    store.set_thresholds("MUG-LOW", reorder_point=5)
+    store.set_reorder_point("MUG-LOW", reorder_point=5)
     store.set_reorder_point("MUG-LOW", 5, location="outlet", multiple=6)
     store.expect({"MUG": 50}, reference="PO-MUG")
     store.dispatch({"MUG": 12}, "main", "outlet", reference="truck-MUG")

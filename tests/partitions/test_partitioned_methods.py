@@ -113,7 +113,7 @@ async def test_reservation_id_encodes_its_partition() -> None:
 @on_one_loop
 async def test_lists_are_merged_across_partitions(limit: int) -> None:
     async with stocked() as (shop, _):
-        await shop.execute([calls.set_thresholds(sku, reorder_point=10) for sku in SKUS])
+        await shop.execute([calls.set_reorder_point(sku, reorder_point=10) for sku in SKUS])
         for listing in (
             shop.list_items,
             shop.list_levels,

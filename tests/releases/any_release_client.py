@@ -26,7 +26,7 @@ async def work(inventory: InventoryClient) -> int:
     await inventory.put_location("back")
     await inventory.receive({"A": 10})
     await inventory.transfer({"A": 4}, "main", "back")
-    await inventory.set_thresholds("A", reorder_point=8)
+    await inventory.set_reorder_point("A", reorder_point=8)
     shipped = await inventory.ship({"A": 2}, idempotency_key="sale")
     assert (await inventory.resolve("sale")).levels == shipped.levels
     await inventory.fulfill(await inventory.commit(await inventory.reserve({"A": 1})))

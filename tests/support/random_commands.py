@@ -68,7 +68,7 @@ class RandomCommands:
             lambda: pick([calls.discard_count(count), calls.delete_location("back")]),
             lambda: pick([calls.delete_item(sku), calls.put_item(sku, attributes={"ean": "1"})]),
             lambda: calls.put_location("back", sellable=pick([True, True, False])),
-            lambda: calls.set_thresholds(sku, reorder_point=pick([None, 0, 4])),
+            lambda: calls.set_reorder_point(sku, reorder_point=pick([None, 0, 4])),
         ]
         if self.protocol >= 3:
             choice: dict[str, Any] = {"locations": [here, there], "keep": number(0, 1)}

@@ -54,7 +54,7 @@ def any_call(random):
             calls.transfer(lines, "main", "back"),
             calls.reserve(lines, ttl=1, location=place),
             random.choice([calls.commit, calls.release, calls.fulfill])(random.randint(1, 4)),
-            calls.set_thresholds(sku, reorder_point=random.choice([None, 2, 5])),
+            calls.set_reorder_point(sku, reorder_point=random.choice([None, 2, 5])),
         ]
     )
 
@@ -203,7 +203,7 @@ async def test_live_stock_loads_reorder_points_and_follows_the_stock_at_a_locati
         for sku in "ABC":
             await client.put_item(sku)
         await client.receive({"A": 5, "C": 5})
-        await client.set_thresholds("A", reorder_point=2)
+        await client.set_reorder_point("A", reorder_point=2)
         async with LiveStock(client) as stock:
             await stock.wait()
             assert stock.copy.reorder_points == {"A": 2}

@@ -59,7 +59,7 @@ def answers(monkeypatch):
 async def stocked(servers=3, **settings):
     async with MemoryCluster(servers, **settings) as shop, shop.client() as client:
         await client.execute([calls.put_item(sku) for sku in SKUS])
-        await client.execute([calls.set_thresholds(sku, reorder_point=2) for sku in SKUS])
+        await client.execute([calls.set_reorder_point(sku, reorder_point=2) for sku in SKUS])
         await client.receive(dict.fromkeys(SKUS, 9))
         for _ in range(30):  # The recent history must not make up for a missing page.
             await client.put_location("back")

@@ -118,7 +118,7 @@ def test_archived_things_are_gone_before_their_rows_are(shop: CheckedStore) -> N
 
 @pytest.mark.slow
 def test_open_things_keep_working_and_ids_are_not_reused(shop: CheckedStore) -> None:
-    shop.set_thresholds("A", reorder_point=3)
+    shop.set_reorder_point("A", reorder_point=3)
     shop.put_item("C", unit="kg")
     cart = shop.commit(shop.reserve({"A": 2}, reference="cart"))
     stocktake = shop.open_count()

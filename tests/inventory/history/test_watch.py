@@ -37,7 +37,7 @@ def changes(store: CheckedStore, **options: Any) -> list[Change]:
 @pytest.fixture
 def busy(shop: CheckedStore) -> CheckedStore:
     """A shop whose history contains changes of every kind."""
-    shop.set_thresholds("A", reorder_point=5)
+    shop.set_reorder_point("A", reorder_point=5)
     shop.execute([calls.ship({"A": 2}), calls.receive({"A": 1, "B": 1})], reference="swap")
     held = shop.reserve({"A": 6}, ttl=1, reference="cart")
     shop.now.now_us += 1_000_000

@@ -69,8 +69,8 @@ def test_changing_sellable_raises_stock_signals_immediately(shop: CheckedStore) 
 
     After the location reopens, the items must also leave the low-stock list.
     """
-    shop.set_thresholds("A", reorder_point=3)
-    shop.set_thresholds("B", reorder_point=3)
+    shop.set_reorder_point("A", reorder_point=3)
+    shop.set_reorder_point("B", reorder_point=3)
     shop.receive({"B": 9}, location="back")
     before = shop.seq
     shop.put_location("main", sellable=False)
@@ -133,7 +133,7 @@ def test_outcome_does_not_depend_on_when_a_server_flushes() -> None:
     log, other = Log(), StateMachine()
     steps = [
         calls.put_item("A"),
-        calls.set_thresholds("A", reorder_point=1),
+        calls.set_reorder_point("A", reorder_point=1),
         calls.put_location("back"),
         calls.receive({"A": 5}, location="back"),
         calls.ship({"A": 5}, location="back"),

@@ -29,7 +29,7 @@ def store(request, monkeypatch: pytest.MonkeyPatch) -> Iterator[InventoryStore]:
             store.put_item(sku)
         store.receive(dict.fromkeys(SKUS, 100))
         for sku in SKUS:
-            store.set_thresholds(sku, reorder_point=200)
+            store.set_reorder_point(sku, reorder_point=200)
             store.reserve({sku: 1})
             store.open_count()
             store.expect({sku: 5}, reference=f"PO-{sku}")

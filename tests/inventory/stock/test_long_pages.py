@@ -40,7 +40,7 @@ def log(tmp_path, monkeypatch):
         stock(log, 3)
         log.run(calls.open_count(location="bin-1"))
         for sku in SKUS:
-            log.run(calls.set_thresholds(sku, reorder_point=100))
+            log.run(calls.set_reorder_point(sku, reorder_point=100))
             log.run(calls.reserve({sku: 1}, location="bin-1"))
         yield log
 

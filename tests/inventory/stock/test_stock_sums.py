@@ -218,7 +218,7 @@ def test_signals_equal_those_of_protocol_4_whatever_is_cached(monkeypatch, seed)
 
 def test_back_in_stock_reports_the_total_although_one_location_settles_the_signal() -> None:
     shop = History(5)
-    shop.run(calls.set_thresholds("CUP", reorder_point=1))
+    shop.run(calls.set_reorder_point("CUP", reorder_point=1))
     shop.run(calls.put_location("attic", sellable=True))  # This discards the cached sum.
     seq = shop.run(calls.receive({"CUP": 5}), calls.receive({"CUP": 7}, location="back"))
     signal = shop.record(seq).effects[-1]

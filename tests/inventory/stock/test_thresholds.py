@@ -29,7 +29,7 @@ def signals(store: CheckedStore, after: int) -> list[tuple[int, str, int]]:
 
 @pytest.mark.slow
 def test_each_threshold_crossing_is_signalled_once(shop: CheckedStore) -> None:
-    start = shop.set_thresholds("A", reorder_point=4).seq
+    start = shop.set_reorder_point("A", reorder_point=4).seq
     shop.ship({"A": 5})
     low = shop.ship({"A": 1}).seq
     shop.ship({"A": 1})
@@ -49,17 +49,17 @@ def test_each_threshold_crossing_is_signalled_once(shop: CheckedStore) -> None:
 
 @pytest.mark.slow
 def test_new_reorder_point_above_current_stock_signals_immediately(shop: CheckedStore) -> None:
-    assert signals(shop, shop.set_thresholds("A", reorder_point=9).seq - 1) == []
-    raised = shop.set_thresholds("A", reorder_point=10).seq
+    assert signals(shop, shop.set_reorder_point("A", reorder_point=9).seq - 1) == []
+    raised = shop.set_reorder_point("A", reorder_point=10).seq
     assert signals(shop, raised - 1) == [(raised, "low_stock", 10)]
-    empty = shop.set_thresholds("C", reorder_point=0).seq
+    empty = shop.set_reorder_point("C", reorder_point=0).seq
     assert signals(shop, empty - 1) == [(empty, "low_stock", 0), (empty, "out_of_stock", 0)]
-    changed = shop.set_thresholds("A", reorder_point=20).seq
+    changed = shop.set_reorder_point("A", reorder_point=20).seq
     assert signals(shop, changed - 1) == [], "the item was already low"
 
 
 def test_reserve_and_expiry_raise_stock_signals(shop: CheckedStore) -> None:
-    shop.set_thresholds("A", reorder_point=0)
+    shop.set_reorder_point("A", reorder_point=0)
     held = shop.reserve({"A": 10}, ttl=1)
     shop.now.now_us += 1_000_000
     shop.put_location("elsewhere")
@@ -73,7 +73,7 @@ def test_reserve_and_expiry_raise_stock_signals(shop: CheckedStore) -> None:
 
 @pytest.mark.slow
 def test_threshold_applies_to_the_sum_of_sellable_locations(shop: CheckedStore) -> None:
-    start = shop.set_thresholds("A", reorder_point=3).seq
+    start = shop.set_reorder_point("A", reorder_point=3).seq
     shop.transfer({"A": 8}, "main", "back")
     assert signals(shop, start) == []
     low = shop.transfer({"A": 7}, "back", "quarantine").seq
@@ -87,7 +87,7 @@ def test_threshold_applies_to_the_sum_of_sellable_locations(shop: CheckedStore) 
 
 @pytest.mark.slow
 def test_rejected_command_raises_no_signal(shop: CheckedStore) -> None:
-    start = shop.set_thresholds("A", reorder_point=3).seq
+    start = shop.set_reorder_point("A", reorder_point=3).seq
     with pytest.raises(InsufficientStock):
         shop.execute([calls.ship({"A": 9}), calls.ship({"C": 1})])
     shop.ship({"A": 1})
@@ -98,18 +98,18 @@ def test_rejected_command_raises_no_signal(shop: CheckedStore) -> None:
 
 @pytest.mark.slow
 def test_threshold_is_removed_by_passing_none_or_deleting_the_item(shop: CheckedStore) -> None:
-    start = shop.set_thresholds("A", reorder_point=20).seq
-    shop.set_thresholds("A", reorder_point=None)
+    start = shop.set_reorder_point("A", reorder_point=20).seq
+    shop.set_reorder_point("A", reorder_point=None)
     shop.ship({"A": 10})
     assert signals(shop, start) == []
-    shop.set_thresholds("A", reorder_point=1)
+    shop.set_reorder_point("A", reorder_point=1)
     shop.delete_item("A")
     shop.put_item("A")
     assert shop.list_low_stock().items == ()
     with pytest.raises(UnknownItem):
-        shop.set_thresholds("nothing", reorder_point=1)
+        shop.set_reorder_point("nothing", reorder_point=1)
     with pytest.raises(InvalidQuantity):
-        shop.set_thresholds("A", reorder_point=-1)
+        shop.set_reorder_point("A", reorder_point=-1)
 
 
 @pytest.mark.slow
@@ -117,11 +117,11 @@ def test_reorder_point_can_be_read_while_the_item_is_not_low(store: CheckedStore
     for sku in "A", "AB", "B":
         store.put_item(sku)
     store.receive({"AB": 9})
-    store.set_thresholds("AB", reorder_point=3)
-    store.set_thresholds("B", reorder_point=0)
+    store.set_reorder_point("AB", reorder_point=3)
+    store.set_reorder_point("B", reorder_point=0)
     assert [store.get_reorder_point(sku) for sku in ("A", "AB", "B")] == [None, 3, 0]
     assert store.list_reorder_points().items == (LowStock("AB", 9, 3), LowStock("B", 0, 0))
-    store.set_thresholds("AB", reorder_point=None)
+    store.set_reorder_point("AB", reorder_point=None)
     assert store.get_reorder_point("AB") is None
     with pytest.raises(UnknownItem):
         store.get_reorder_point("C")
@@ -131,7 +131,7 @@ def test_reorder_point_can_be_read_while_the_item_is_not_low(store: CheckedStore
 def test_list_low_stock_is_paged(store: CheckedStore) -> None:
     for sku in ("A1", "A2", "A3", "B1"):
         store.put_item(sku)
-        store.set_thresholds(sku, reorder_point=5)
+        store.set_reorder_point(sku, reorder_point=5)
     store.receive({"A2": 6})
     page = store.list_low_stock("A", limit=1)
     assert [low.sku for low in page] == ["A1"]
@@ -147,7 +147,7 @@ def crossed_by_a_location(log: Log, session: int) -> None:
     log.send(session, 1, calls.execute([calls.put_item(sku) for sku in skus]))
     log.send(session, 2, calls.put_location("back", sellable=False))
     log.send(session, 3, calls.receive(dict.fromkeys(skus, 5)))
-    points = [calls.set_thresholds(sku, reorder_point=1) for sku in skus]
+    points = [calls.set_reorder_point(sku, reorder_point=1) for sku in skus]
     log.send(session, 4, calls.execute(points))
     log.send(session, 5, calls.put_location("main", sellable=False))
 

@@ -62,7 +62,7 @@ def test_reorder_point_is_converted_when_the_scale_changes(
     mill: CheckedStore, before: int, point: int, after: int, expected: int
 ) -> None:
     mill.put_item("FLOUR", scale=before)
-    mill.set_thresholds("FLOUR", reorder_point=point)
+    mill.set_reorder_point("FLOUR", reorder_point=point)
     item = mill.put_item("FLOUR", scale=after)
     assert reorder_point(mill) == expected
     change = next(mill.watch(after=item.version - 1))
@@ -74,14 +74,14 @@ def test_reorder_point_is_converted_when_the_scale_changes(
 
 @pytest.mark.slow
 def test_new_unit_is_rejected_while_there_is_a_reorder_point(mill: CheckedStore) -> None:
-    mill.set_thresholds("FLOUR", reorder_point=20)
+    mill.set_reorder_point("FLOUR", reorder_point=20)
     with pytest.raises(Rejected, match="reorder point of 'FLOUR' is measured in 'kg'"):
         mill.put_item("FLOUR", unit="g")
     mill.execute(
         [
-            calls.set_thresholds("FLOUR", reorder_point=None),
+            calls.set_reorder_point("FLOUR", reorder_point=None),
             calls.put_item("FLOUR", unit="g"),
-            calls.set_thresholds("FLOUR", reorder_point=20_000),
+            calls.set_reorder_point("FLOUR", reorder_point=20_000),
         ]
     )
     assert mill.list_low_stock().items == (LowStock("FLOUR", 0, 20_000),)
@@ -107,7 +107,7 @@ def test_rejected_command_restores_the_scale_and_every_other_field_of_an_item(
 
 @pytest.mark.slow
 def test_rejected_command_rolls_back_its_scale_change(mill: CheckedStore) -> None:
-    mill.set_thresholds("FLOUR", reorder_point=20)
+    mill.set_reorder_point("FLOUR", reorder_point=20)
     there_and_back = [calls.put_item("FLOUR", scale=scale) for scale in (3, 1)]
     with pytest.raises(UnknownItem):
         mill.execute([*there_and_back, calls.receive({"nothing": 1})])
@@ -185,7 +185,7 @@ def test_unit_change_rules_apply_only_from_protocol_3_onward() -> None:
         calls.put_item("FLOUR"),
         calls.receive({"FLOUR": 5}),
         calls.ship({"FLOUR": 5}),
-        calls.set_thresholds("FLOUR", reorder_point=20),
+        calls.set_reorder_point("FLOUR", reorder_point=20),
         calls.put_item("FLOUR", unit="kg", scale=1),
         calls.reverse(3),
         calls.ship({"FLOUR": 5}),

@@ -24,7 +24,7 @@ def test_preloading_after_restarts_gives_the_state_of_single_reads(tmp_path, mon
         return shop.run(*steps)
 
     shop.run(calls.receive(dict.fromkeys(skus[:60], 5)))
-    shop.run(*[calls.set_thresholds(sku, reorder_point=4) for sku in skus[::2]])
+    shop.run(*[calls.set_reorder_point(sku, reorder_point=4) for sku in skus[::2]])
     shop.run(calls.backorder({skus[0]: 9}))
     applied = []
     for units, location in (3, "main"), (1, "back"), (2, "main"):
@@ -70,7 +70,7 @@ def test_cached_sellable_levels_settle_a_signal_without_a_scan():
         store.execute([calls.put_item("mug"), calls.put_location("back", sellable=False)])
         store.receive({"mug": 9}, location="back")
         store.receive({"mug": 7})
-        store.set_thresholds("mug", reorder_point=5)
+        store.set_reorder_point("mug", reorder_point=5)
         store.put_location("shop")  # This invalidates the item's sum.
         with patch.object(tables.Tables, "_stock", side_effect=AssertionError):
             store.ship({"mug": 1})

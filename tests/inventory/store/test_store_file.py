@@ -425,7 +425,7 @@ def test_reads_leave_no_transaction_open(tmp_path: Path) -> None:
         calls.put_item("B"),
         calls.put_location("back"),
         calls.receive({"A": 1}),
-        calls.set_thresholds("A", reorder_point=5),
+        calls.set_reorder_point("A", reorder_point=5),
         calls.reserve({"A": 1}),
         calls.open_count(),
         calls.reverse(2),

@@ -406,7 +406,7 @@ def test_watch_cannot_resume_from_a_lost_row_at_the_end_of_the_ledger(tmp_path):
     with InventoryStore(path) as store:
         store.put_item("MUG")
         store.receive({"MUG": 5})
-        store.set_thresholds("MUG", reorder_point=3)
+        store.set_reorder_point("MUG", reorder_point=3)
     earlier = path.read_bytes()
     with InventoryStore(path) as store:
         store.ship({"MUG": 3})  # One ledger row holds both the sale and the low-stock signal.

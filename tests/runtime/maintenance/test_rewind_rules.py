@@ -45,7 +45,7 @@ def log():
         calls.execute([calls.put_item("CUP"), calls.put_location("back")]),
         calls.execute([calls.open_count(), calls.reserve({"MUG": 1}), calls.reserve({"MUG": 1})]),
         calls.execute([calls.record_count(1, {"MUG": 12}), calls.apply_count(1)]),
-        calls.set_thresholds("MUG", reorder_point=99, idempotency_key="dropped"),
+        calls.set_reorder_point("MUG", reorder_point=99, idempotency_key="dropped"),
         calls.reverse(4, {"MUG": 1}),
         calls.reverse(2),
         ledger_block_rows=4,

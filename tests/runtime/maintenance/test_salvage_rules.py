@@ -65,7 +65,7 @@ def test_replay_gives_the_same_signals_and_stocked_locations(tmp_path, new):
     log = Log(
         calls.execute([calls.put_location("back"), calls.put_location("bin", sellable=False)]),
         calls.execute([calls.put_item(sku) for sku in skus]),
-        calls.execute([calls.set_thresholds(sku, reorder_point=5) for sku in skus]),
+        calls.execute([calls.set_reorder_point(sku, reorder_point=5) for sku in skus]),
         calls.receive({"at": 5, "above": 6, "held": 6, "paid": 6, "none": 1, "one": 1}),
         calls.receive({"waiting": 6, "above": 1}, location="back"),
         calls.receive({"elsewhere": 9}, location="bin"),
@@ -334,7 +334,7 @@ def test_frames_that_ruin_the_store_are_left_out_with_a_warning(tmp_path, new, m
 def test_journal_is_applied_only_if_no_loss_can_change_an_outcome(
     tmp_path, new, journaled, damage, is_exact
 ):
-    stored = [sale(), calls.set_thresholds("MUG", reorder_point=1)]
+    stored = [sale(), calls.set_reorder_point("MUG", reorder_point=1)]
     log = Log(*STOCKED, calls.execute(stored, idempotency_key="a"))
     if journaled is None:
         log.append(OpenCommand(2, "other"))

@@ -38,7 +38,7 @@ def path(tmp_path: Path) -> Path:
             store.put_item(sku, name=f"item {sku}")
         store.put_location("back")
         store.receive({"A": 100, "B": 50}, reference="PO-7", idempotency_key="delivery")
-        store.set_thresholds("A", reorder_point=10)
+        store.set_reorder_point("A", reorder_point=10)
         store.reserve({"A": 5}, ttl=1)
         now[0] += 1_000_000
         store.commit(store.reserve({"A": 3, "B": 1}))

@@ -53,7 +53,7 @@ async def test_slow_or_reconnecting_readers_receive_every_change(seed):
     async with MemoryCluster() as shop, shop.client() as client:
         for sku in "AB":
             await client.put_item(sku)
-            await client.set_thresholds(sku, reorder_point=2)
+            await client.set_reorder_point(sku, reorder_point=2)
         async with anyio.create_task_group() as group:
             for prefix in ("", "", "A", "B"):
                 for pause_s in (0, 0.1, 2):

@@ -43,7 +43,7 @@ async def test_overview_supports_search_filters_and_paging(shop):
     async def listed(query):
         return re.findall(r'<tr data-key="(.*?)"', await shop.text(f"/?{query}"))
 
-    await shop.client.set_thresholds("MUG", reorder_point=5)
+    await shop.client.set_reorder_point("MUG", reorder_point=5)
     assert await listed("") == await listed("show=x&page=-1") == ["FLOUR", "MUG"]
     assert await listed("q=mug+BLUE") == await listed("show=low") == ["MUG"]
     assert await listed("show=sold-out") == ["FLOUR"]

@@ -113,7 +113,7 @@ async def test_item_form_names_a_wrong_part_and_keeps_the_rows(shop, fields, pro
 
 async def test_item_becomes_a_kit_and_an_ordinary_item_again(shop):
     await shop.client.put_item("BOX")
-    await shop.client.set_thresholds("BOX", reorder_point=2)
+    await shop.client.set_reorder_point("BOX", reorder_point=2)
     edit = "/ui/edit-item?sku=BOX"
     await send(await visit(shop, edit), "item", reorder_point="", **rows(("CAN", "6")))
     assert await components(shop, "BOX") == {"CAN": 6}

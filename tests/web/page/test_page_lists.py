@@ -49,8 +49,8 @@ def facts(html):
 @pytest.mark.slow
 async def test_low_stock_lists_reorder_points_and_includes_sold_out_items(shop):
     await shop.client.put_item("GONE")
-    await shop.client.set_thresholds("MUG", reorder_point=8)
-    await shop.client.set_thresholds("FLOUR", reorder_point=2500)
+    await shop.client.set_reorder_point("MUG", reorder_point=8)
+    await shop.client.set_reorder_point("FLOUR", reorder_point=2500)
     rows = cells(await shop.text("/?show=low"), "articles")
     assert [(row[0], *row[-2:]) for row in rows[1:]] == [
         ("Flour FLOUR Sold out", "0 kg", "2.5 kg"),
@@ -157,7 +157,7 @@ async def test_simultaneous_edits_of_different_fields_are_merged(shop):
 @pytest.mark.slow
 async def test_edit_of_a_field_that_someone_else_changed_is_questioned(shop):
     form = fields(await shop.text(EDIT)) | {"reorder_point": "3"}
-    await shop.client.set_thresholds("MUG", reorder_point=9)
+    await shop.client.set_reorder_point("MUG", reorder_point=9)
     await shop.client.put_item("MUG", name="Red mug")
     html = (await shop.post(EDIT, **form)).body.decode()
     assert "someone else has changed this item (Reorder point: 9)" in html
@@ -171,7 +171,7 @@ async def test_edit_of_a_field_that_someone_else_changed_is_questioned(shop):
 @pytest.mark.slow
 async def test_unit_changes_together_with_the_reorder_point(shop):
     path = "/ui/edit-item?sku=FLOUR"
-    await shop.client.set_thresholds("FLOUR", reorder_point=2000)
+    await shop.client.set_reorder_point("FLOUR", reorder_point=2000)
     form = fields(await shop.text(path))
     await shop.post(path, **form | {"unit": "bag", "scale": "0", "confirmed": "2"})
     assert [low.reorder_point for low in await shop.client.list_low_stock()] == [2]
