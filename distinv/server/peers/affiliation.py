@@ -12,7 +12,7 @@ from attrs import frozen
 
 from distinv.entry import NodeId
 from distinv.server.peers.dissolving import Dissolved, ResetReason
-from distinv.wire.messages import FORMER_IDS_MAX
+from distinv.wire.message_base import FORMER_IDS_MAX
 
 
 @frozen
