@@ -11,8 +11,7 @@ from distinv.backups.fetching import fetch_backup
 from distinv.backups.status import BackupStatus
 from distinv.errors import DistinvError, PermissionDenied, StorageError
 from distinv.web.downloads import while_connected
-from distinv.web.page.foreign_errors import describe_errno
-from distinv.web.page.upload_store import cannot_store
+from distinv.web.page.foreign_errors import cannot_store, describe_errno
 from distinv.web.page.visit import PageRoute, Visit
 from distinv.web.problems import RequestError
 from distinv.web.temporary import StoredFile, temporary_path

@@ -10,6 +10,7 @@ from distinv import errors
 from distinv.credentials import Claims
 from distinv.http_errors import detail_of
 from distinv.web.page.language import Language
+from distinv.web.problems import RequestError
 
 
 def describe_error(_: Language, error: errors.DistinvError, claims: Claims | None) -> str:
@@ -55,3 +56,11 @@ def describe_errno(_: Language, number: int | None) -> str:
         case errno.EIO:
             return _("the disk has failed")
     return ""
+
+
+def cannot_store(_: Language, error: OSError) -> RequestError:
+    cause = error.strerror
+    if not _.is_english:
+        cause = describe_errno(_, error.errno) or cause
+    text = _("The server cannot write a temporary file: {cause}.", cause=cause)
+    return RequestError(507, "cannot_store", text)

@@ -13,11 +13,11 @@ from distinv.model import TRANSIT, Incoming, Item, LedgerEntry
 from distinv.web.page import header, late_counts
 from distinv.web.page.chart import curve_of
 from distinv.web.page.deliveries import Delivery
+from distinv.web.page.item_supplier import named_supplier
 from distinv.web.page.kits import in_parts, kits_with
 from distinv.web.page.language import FormError
 from distinv.web.page.movements import EntryWithUnit, ItemPageRow, movements_of, newest_rows
 from distinv.web.page.overview import stock_of
-from distinv.web.page.suppliers import named_supplier
 from distinv.web.page.visit import READ_TIMEOUT_S, PageRoute, Visit, new_key
 
 HISTORY = 200

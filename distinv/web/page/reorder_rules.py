@@ -14,8 +14,8 @@ from distinv.api.values import reorder_of
 from distinv.errors import DistinvError, VersionMismatch
 from distinv.inventory.protocol.incoming import ALL_LOCATIONS, ReorderRow
 from distinv.model import Item, Reorder
+from distinv.web.page.item_supplier import named_supplier, with_supplier
 from distinv.web.page.language import FormError
-from distinv.web.page.suppliers import named_supplier, with_supplier
 from distinv.web.page.visit import READ_TIMEOUT_S, PageRoute, Visit
 
 _LOCATIONS_MAX = 10

@@ -7,23 +7,10 @@ from distinv.api import paging, query_builders
 from distinv.api.backend import backend_of
 from distinv.api.stock_copy import StockCopy
 from distinv.errors import VersionMismatch
-from distinv.files.booking.stock.item_details import SUPPLIER
 from distinv.inventory.protocol.incoming import IncomingRow
-from distinv.model import AttributeValue, Item
+from distinv.model import Item
+from distinv.web.page.item_supplier import named_supplier
 from distinv.web.page.visit import Visit
-
-
-def named_supplier(item: Item) -> str:
-    supplier = item.attributes.get(SUPPLIER)
-    return " ".join(str(supplier).split()) if supplier else ""
-
-
-def with_supplier(item: Item, supplier: str) -> dict[str, AttributeValue]:
-    """Return the item's attributes with another supplier, or with none if it is ""."""
-    attributes = {**item.attributes, SUPPLIER: supplier}
-    if not supplier:
-        del attributes[SUPPLIER]
-    return attributes
 
 
 class Suppliers:
