@@ -25,8 +25,8 @@ from distinv.api.arguments import time_us_of
 from distinv.api.backend import backend_of
 from distinv.api.stock_copy import StockCopy
 from distinv.model import MAIN, Location
-from distinv.web.page.recent_sales import SalesReader
-from distinv.web.page.reordering import supplies
+from distinv.web.page.buying.recent_sales import SalesReader
+from distinv.web.page.buying.reordering import supplies
 
 NOW = datetime(2010, 12, 30, tzinfo=UTC)
 """The month is imported at this time, so its first day is too old to count."""

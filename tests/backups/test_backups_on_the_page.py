@@ -14,7 +14,7 @@ from distinv.credentials import make_claims
 from distinv.runtime.maintenance import download
 from distinv.runtime.maintenance.stores import summarize
 from distinv.testing import MemoryCluster
-from distinv.web.page import backups
+from distinv.web.page.stock import backups
 from distinv.wire.keyring import make_credential
 
 pytestmark = [pytest.mark.anyio, pytest.mark.slow]

@@ -63,7 +63,7 @@ def test_question_table_answers_with_options_of_import_file() -> None:
 
 
 def test_page_has_a_title_for_exactly_the_kinds_of_question() -> None:
-    words = (ROOT / "distinv/web/page/templates/upload_words.html").read_text("utf-8")
+    words = (ROOT / "distinv/web/page/templates/uploads/upload_words.html").read_text("utf-8")
     titles = words.partition("macro question(")[2].partition("endmacro")[0]
     documented = {kind for row in ROWS for kind in re.findall(r"`(\w+)`", row["Kind"])}
     assert set(re.findall(r'^  "(\w+)":', titles, re.MULTILINE)) == documented

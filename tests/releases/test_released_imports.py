@@ -10,7 +10,7 @@ from released import LATER_RELEASES, RELEASES, extract
 
 from distinv import AnswerNeeded, InventoryStore
 from distinv.api.backend import backend_of
-from distinv.web.page.recent_imports import RecentImports
+from distinv.web.page.uploads.recent_imports import RecentImports
 
 pytestmark = pytest.mark.slow
 

@@ -14,7 +14,7 @@ from distinv.inventory.database import opening
 from distinv.inventory.database.contents import StoreState
 from distinv.inventory.ledger.landmark_index import LANDMARK_KINDS, landmark_text
 from distinv.layout import Layout
-from distinv.web.page.upload_layouts import layouts_of
+from distinv.web.page.uploads.upload_layouts import layouts_of
 
 STATE_OF_SCHEMA_7 = """
 index ballot hash time_us seq keys digest_sum voters_index voters_ballot voters keys_recorded_from

@@ -19,7 +19,7 @@ from distinv.cli.inventory.queries import _named_levels
 from distinv.cli.inventory.watch import _print_changes
 from distinv.partitions.abandoned import AbandonedOrders
 from distinv.partitions.finishing import order_reference
-from distinv.web.page.queued import QueuedMovement
+from distinv.web.page.goods.queued import QueuedMovement
 
 pytestmark = [pytest.mark.anyio, pytest.mark.slow]
 check = partial(check_growth, sizes=(10, 70), trips=0.15)

@@ -1,15 +1,19 @@
 """The live page: HTML rendered from a `LiveStock`, with a style sheet and a few scripts.
 
 The page reads the stock from a local copy, and sends commands with the visitor's own credential.
-Start with `site`, which collects the routes and checks access, and `visit`, which has the state of
-one request. Then read `locations`, a small module of views. Each such module has a function
-`routes()`, and renders files from `templates/`. The main screens are:
+Start with `site.py`, which collects the routes and checks access, and `frame/visit.py`, which has
+the state of one request. Then read `stock/locations.py`, a small module of views. Each such module
+has a function `routes()`. A package imports only those before it in this list:
 
-- `overview` and `items` for the stock, `history` for the ledger, and `orders` for reservations.
-- `scanning` for bookings, with `draft`, `header` and `reporting`. `undo` takes a booking back.
-- `item_form` and `part_fields` for editing an item, and `barcodes` for an unknown code.
-- `stocktakes` and `counting` for stocktakes.
-- `uploads` and the `upload_*` modules for importing a file.
+- `frame/` has what every view needs.
+- `goods/` has Scan, Orders, deliveries and Undo.
+- `uploads/` has Files.
+- `counting/` has Stocktakes.
+- `stock/` has the items, the locations and History.
+- `buying/` has Incoming and Reordering.
+
+`templates/` has the same folders. The files beside these packages serve all views: `downloads.py`,
+the scripts in `static/`, and the translations in the TOML files.
 
 The code uses these words:
 
@@ -19,7 +23,4 @@ The code uses these words:
 - The *workplace* is the location at which a visitor books. A view may show another location.
 - The *queue* is in the browser (`static/queue.js`), and keeps scans and bookings until they have
   been sent. They may therefore arrive long after they were made.
-
-On a first reading, skip `queued` and `cluster_clock` (late entries), `language`
-and its TOML files (translations), `multipart`, `spreadsheets`, `chart` and `migrations/`.
 """

@@ -153,7 +153,7 @@ async def test_answer_on_the_page_applies_to_later_files(name, monkeypatch):
         layouts.append(report.layout)
         return report
 
-    monkeypatch.setattr("distinv.web.page.upload_steps.import_file", import_with_answers)
+    monkeypatch.setattr("distinv.web.page.uploads.upload_steps.import_file", import_with_answers)
     # The page finds a layout by its headings, which two sources can share.
     expected = None if name == "source" else value_of(name)
     async with MemoryCluster(1) as cluster, cluster.client() as client:

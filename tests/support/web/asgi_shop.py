@@ -11,7 +11,7 @@ from distinv.credentials import write_credential
 from distinv.web import make_app
 from distinv.web.cookies import credential_cookie
 from distinv.web.page.downloads import TABLES
-from distinv.web.page.language import LANGUAGES
+from distinv.web.page.frame.language import LANGUAGES
 from support.web.asgi_caller import Caller
 
 KEY = new_key()

@@ -21,9 +21,9 @@ from distinv.inventory.protocol.history import DEFAULT_REASONS, KIND_NAMES
 from distinv.inventory.protocol.kinds import MOVEMENTS
 from distinv.testing import jumping_clock
 from distinv.web import page
-from distinv.web.page.chart import curve_of
-from distinv.web.page.language import LANGUAGES, FormError
-from distinv.web.page.visit import macros
+from distinv.web.page.frame.language import LANGUAGES, FormError
+from distinv.web.page.frame.visit import macros
+from distinv.web.page.stock.chart import curve_of
 from distinv.wire.keyring import make_credential
 
 pytestmark = pytest.mark.anyio
@@ -298,7 +298,7 @@ def test_stock_chart_sums_all_locations():
 
 
 def test_every_ledger_kind_has_a_label():
-    label = macros("parts", LANGUAGES["en"]).kind
+    label = macros("frame/parts", LANGUAGES["en"]).kind
     names = [KIND_NAMES[kind] for kind in DEFAULT_REASONS]
     assert [name for name in names if label(name) == label("unknown")] == [], "see parts.html"
 

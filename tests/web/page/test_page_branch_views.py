@@ -14,7 +14,7 @@ from support.web.asgi_shop import running_page
 from distinv import PartitionedClient, Till
 from distinv.api.history.movements import MovementReader
 from distinv.testing import MemoryCluster, jumping_clock
-from distinv.web.page import reordering
+from distinv.web.page.buying import reordering
 
 pytestmark = pytest.mark.anyio
 
@@ -255,7 +255,7 @@ async def test_unfinished_reordering_holds_up_no_sale_and_no_other_view(client, 
 
 @pytest.mark.slow
 async def test_reordering_lets_other_tasks_run_after_each_step(get, monkeypatch):
-    monkeypatch.setattr("distinv.web.page.recent_sales._STEP_COST", 1)
+    monkeypatch.setattr("distinv.web.page.buying.recent_sales._STEP_COST", 1)
     events = []
     read = MovementReader.read
 
