@@ -11,7 +11,7 @@ from distinv.api.query_builders import PreparedQuery, list_reservations
 from distinv.api.values import last_reservation, reservation_of
 from distinv.inventory.protocol.commands import SetMemo
 from distinv.inventory.protocol.outcomes import ReservationRow
-from distinv.inventory.protocol.queries import Reservations
+from distinv.inventory.protocol.query_results import Reservations
 from distinv.model import Cursor, Page, Reservation, ReservationState
 
 

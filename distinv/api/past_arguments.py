@@ -11,7 +11,8 @@ import msgspec
 from distinv._util.times import DAY_END, DAY_START, on_local_day
 from distinv.api.arguments import exact_int, level_cursor, time_us_of
 from distinv.errors import InvalidRequest
-from distinv.inventory.protocol.queries import Moment, PastLevels, Pin
+from distinv.inventory.protocol.queries import Moment, Pin
+from distinv.inventory.protocol.query_results import PastLevels
 from distinv.model import Cursor
 
 _decode_pins = msgspec.json.Decoder(tuple[Pin, ...]).decode

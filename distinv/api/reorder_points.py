@@ -9,7 +9,8 @@ from distinv.api import paging, query_builders
 from distinv.api.backend import Backend
 from distinv.api.query_builders import PreparedQuery
 from distinv.errors import VersionMismatch
-from distinv.inventory.protocol.queries import LowStocks, ReorderPointsQuery, ThresholdsQuery
+from distinv.inventory.protocol.queries import ReorderPointsQuery, ThresholdsQuery
+from distinv.inventory.protocol.query_results import LowStocks
 from distinv.model import TRANSIT, Page, Reorder
 
 

@@ -24,7 +24,7 @@ from distinv.client.backend import ClientBackend
 from distinv.config import SECOND
 from distinv.entry import NodeId
 from distinv.errors import DistinvError
-from distinv.inventory.protocol.queries import History
+from distinv.inventory.protocol.query_results import History
 from distinv.model import Cursor, Page
 from distinv.wire.messages import Answer, Query
 

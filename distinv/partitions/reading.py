@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from distinv.errors import InvalidRequest, UnknownLocation
 from distinv.inventory.protocol import queries as q
+from distinv.inventory.protocol import query_results
 from distinv.inventory.protocol.declarations import QUERIES, QueryRouting, require_all
 from distinv.inventory.protocol.hashes import digest_of
 from distinv.inventory.protocol.outcomes import ItemRow, LevelRow, LocationRow
@@ -17,12 +18,7 @@ from distinv.inventory.protocol.rules import LIMITS
 from distinv.partitions.finishing import ORDER
 from distinv.partitions.requests import PartitionRequests, gather
 from distinv.partitions.results import NO_SEQ
-from distinv.partitions.routing import (
-    NO_STOCKTAKES,
-    local_id,
-    partition_number,
-    with_global_ids,
-)
+from distinv.partitions.routing import NO_STOCKTAKES, local_id, partition_number, with_global_ids
 
 Parts: TypeAlias = dict[int, q.Query]
 """The query for each partition, by partition number."""
@@ -108,7 +104,7 @@ def _split_pins(query: q.PastLevelListQuery, count: int) -> Parts:
 async def query_partition(requests: PartitionRequests, number: int, query: q.Query) -> Any:
     """Query one partition, and remove distinv's internal items and reservations from the result."""
     found = await requests.answer(number, query)
-    if isinstance(found, q.Items):
+    if isinstance(found, query_results.Items):
         return replace(found, items=tuple(row for row in found.items if row.sku != LAYOUT_SKU))
     if isinstance(query, q.ReservationsQuery):
         rows = list(found.reservations)
@@ -132,32 +128,38 @@ async def _query_each(requests: PartitionRequests, parts: Parts) -> list[Any]:
     return list(results.values())
 
 
-async def _items(requests: PartitionRequests, query: q.ItemListQuery, parts: Parts) -> q.Items:
+async def _items(
+    requests: PartitionRequests, query: q.ItemListQuery, parts: Parts
+) -> query_results.Items:
     page = _merge_pages(await _query_each(requests, parts), query.limit, "items", "sku")
-    return q.Items(NO_SEQ, page.rows, page.next)
+    return query_results.Items(NO_SEQ, page.rows, page.next)
 
 
-async def _named_items(requests: PartitionRequests, query: q.ItemsQuery, parts: Parts) -> q.Items:
+async def _named_items(
+    requests: PartitionRequests, query: q.ItemsQuery, parts: Parts
+) -> query_results.Items:
     page = _merge_pages(await _query_each(requests, parts), len(query.skus), "items", "sku")
-    return q.Items(NO_SEQ, page.rows, page.next)
+    return query_results.Items(NO_SEQ, page.rows, page.next)
 
 
-async def _by_barcode(requests: PartitionRequests, query: q.BarcodeQuery, parts: Parts) -> q.Items:
+async def _by_barcode(
+    requests: PartitionRequests, query: q.BarcodeQuery, parts: Parts
+) -> query_results.Items:
     page = _merge_pages(await _query_each(requests, parts), LIMITS.page_rows, "items", "sku")
-    return q.Items(NO_SEQ, page.rows)
+    return query_results.Items(NO_SEQ, page.rows)
 
 
 async def _level_list(
     requests: PartitionRequests, query: q.LevelListQuery, parts: Parts
-) -> q.Levels:
+) -> query_results.Levels:
     found = await _query_each(requests, parts)
     page = _merge_pages(found, query.limit, "levels", "sku", "location")
-    return q.Levels(NO_SEQ, page.rows, page.next)
+    return query_results.Levels(NO_SEQ, page.rows, page.next)
 
 
 async def _past_levels(
     requests: PartitionRequests, query: q.PastLevelListQuery, parts: Parts
-) -> q.PastLevels:
+) -> query_results.PastLevels:
     """Merge pages of past levels. A location is unknown only if no partition remembers it."""
     unknown: list[UnknownLocation] = []
 
@@ -179,11 +181,11 @@ async def _past_levels(
     merged = _merge_pages(found, query.listing.limit, "levels", "sku", "location")
     pins = tuple(page.pins[0] for page in found)
     items = _past_items(by_number, merged.rows, query.listing.prefix)
-    return q.PastLevels(NO_SEQ, merged.rows, merged.next, pins, items)
+    return query_results.PastLevels(NO_SEQ, merged.rows, merged.next, pins, items)
 
 
 def _past_items(
-    pages: dict[int, q.PastLevels], levels: Sequence[LevelRow], prefix: str
+    pages: dict[int, query_results.PastLevels], levels: Sequence[LevelRow], prefix: str
 ) -> tuple[ItemRow, ...]:
     """Return the items of the listed levels, and the item whose SKU is the prefix."""
     wanted = {prefix, *(level.sku for level in levels)} - {LAYOUT_SKU}
@@ -200,21 +202,25 @@ def _past_items(
 
 async def _low_stock(
     requests: PartitionRequests, query: q.LowStockQuery, parts: Parts
-) -> q.LowStocks:
+) -> query_results.LowStocks:
     page = _merge_pages(await _query_each(requests, parts), query.limit, "rows", "sku")
-    return q.LowStocks(NO_SEQ, page.rows, page.next)
+    return query_results.LowStocks(NO_SEQ, page.rows, page.next)
 
 
-async def _levels(requests: PartitionRequests, query: q.LevelsQuery, parts: Parts) -> q.Levels:
+async def _levels(
+    requests: PartitionRequests, query: q.LevelsQuery, parts: Parts
+) -> query_results.Levels:
     """Return the levels in the order in which the query names them."""
-    found: list[q.Levels] = await _query_each(requests, parts)
+    found: list[query_results.Levels] = await _query_each(requests, parts)
     if len(found) == 1:
         return found[0]  # The result of a single partition keeps its seq.
     rows = {(row.sku, row.location): row for result in found for row in result.levels}
-    return q.Levels(NO_SEQ, tuple(rows[key] for key in query.keys))
+    return query_results.Levels(NO_SEQ, tuple(rows[key] for key in query.keys))
 
 
-async def _sellable(requests: PartitionRequests, query: q.SellableQuery, parts: Parts) -> q.Numbers:
+async def _sellable(
+    requests: PartitionRequests, query: q.SellableQuery, parts: Parts
+) -> query_results.Numbers:
     """Return the units in the order in which the query names the items."""
     units: dict[str, int] = {}
 
@@ -225,26 +231,26 @@ async def _sellable(requests: PartitionRequests, query: q.SellableQuery, parts: 
         units.update(zip(part.skus, found.values, strict=True))
 
     await gather(parts, read)
-    return q.Numbers(NO_SEQ, tuple(units[sku] for sku in query.skus))
+    return query_results.Numbers(NO_SEQ, tuple(units[sku] for sku in query.skus))
 
 
 async def _latest_counts(
     requests: PartitionRequests, query: q.LatestCountsQuery, parts: Parts
-) -> q.LatestCounts:
+) -> query_results.LatestCounts:
     found = await _query_each(requests, parts)
     rows = {(row.sku, row.location): row for result in found for row in result.rows}
     keys = dict.fromkeys(query.keys)
-    return q.LatestCounts(NO_SEQ, tuple(rows[key] for key in keys if key in rows))
+    return query_results.LatestCounts(NO_SEQ, tuple(rows[key] for key in keys if key in rows))
 
 
 async def _unknown(
     requests: PartitionRequests, query: q.UnknownNamesQuery, parts: Parts
-) -> q.Unknown:
+) -> query_results.Unknown:
     found = await _query_each(requests, parts)
     unknown = {sku for result in found for sku in result.skus}
     discontinued = {sku for result in found for sku in result.discontinued}
     locations = {name for result in found for name in result.locations}
-    return q.Unknown(
+    return query_results.Unknown(
         NO_SEQ,
         tuple(sku for sku in query.skus if sku in unknown),
         tuple(sku for sku in query.skus if sku in discontinued),
@@ -277,7 +283,7 @@ def _merge_pages(pages: Sequence[Any], limit: int, field: str, *order: str) -> _
 
 async def _locations(
     requests: PartitionRequests, query: q.LocationsQuery, parts: Parts
-) -> q.Locations:
+) -> query_results.Locations:
     """Merge the partitions' lists of locations.
 
     A location is listed only if it exists in every partition, and is sellable only if it is
@@ -290,10 +296,12 @@ async def _locations(
             sellable.setdefault(row.name, []).append(row.sellable)
     names = sorted(name for name in sellable if len(sellable[name]) == len(found))
     rows = tuple(LocationRow(name, all(sellable[name]), NO_SEQ) for name in names)
-    return q.Locations(NO_SEQ, rows)
+    return query_results.Locations(NO_SEQ, rows)
 
 
-async def _digest(requests: PartitionRequests, query: q.DigestQuery, parts: Parts) -> q.DigestValue:
+async def _digest(
+    requests: PartitionRequests, query: q.DigestQuery, parts: Parts
+) -> query_results.DigestValue:
     """Compute the digest from all levels, because the partitions' digests cannot be combined."""
     stock: Counter[str] = Counter()
     shortfalls: Counter[str] = Counter()
@@ -313,7 +321,7 @@ async def _digest(requests: PartitionRequests, query: q.DigestQuery, parts: Part
 
     await gather(requests.numbers, read)
     totals = [(sku, on_hand, shortfalls[sku]) for sku, on_hand in stock.items()]
-    return q.DigestValue(NO_SEQ, digest_of(sorted(totals)))
+    return query_results.DigestValue(NO_SEQ, digest_of(sorted(totals)))
 
 
 _MERGE: dict[type[q.Query], Callable[[PartitionRequests, Any, Parts], Awaitable[Any]]] = {

@@ -14,7 +14,7 @@ from distinv.api.watching import Watch
 from distinv.client.backend import ClientBackend
 from distinv.errors import ConfigError, DistinvError, InvalidRequest, WatchCompacted
 from distinv.inventory.protocol.ownership import LAYOUT_SKU
-from distinv.inventory.protocol.queries import History
+from distinv.inventory.protocol.query_results import History
 from distinv.model import Change, Item, Progress, Reservation, Subject
 from distinv.partitions.requests import gather
 from distinv.partitions.results import NO_SEQ

@@ -12,7 +12,7 @@ from distinv.api import query_builders
 from distinv.api.backend import Backend
 from distinv.api.history.reading import archived_to, read_command
 from distinv.errors import Unavailable
-from distinv.inventory.protocol.queries import History
+from distinv.inventory.protocol.query_results import History
 from distinv.till.context import LOGGER, TillContext
 from distinv.till.journal import Fork
 from distinv.till.records import JournalMark

@@ -24,7 +24,7 @@ from distinv.errors import (
     PluginError,
 )
 from distinv.inventory.protocol.commands import session_key
-from distinv.inventory.protocol.queries import KeyStatus
+from distinv.inventory.protocol.query_results import KeyStatus
 from distinv.testing.clock import jumping_clock, loop_time
 
 pytestmark = pytest.mark.anyio

@@ -24,7 +24,7 @@ from distinv.entry import (
 from distinv.errors import InvalidRequest, StorageError
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.check import problems
-from distinv.inventory.protocol import queries
+from distinv.inventory.protocol import query_results
 from distinv.inventory.protocol.history import Effect
 from distinv.model import Change, Progress
 from distinv.testing.fuzzing.bounds import endpoint_tables
@@ -386,11 +386,11 @@ def test_verify_reports_undecodable_rows(table: str) -> None:
     assert [each for each in found if "cannot be read" in each]
 
 
-@pytest.mark.parametrize("answer", [queries.Number(1, 2), queries.Levels(1, ())])
-def test_query_rejects_result_of_the_wrong_type(answer: queries.QueryResult) -> None:
+@pytest.mark.parametrize("answer", [query_results.Number(1, 2), query_results.Levels(1, ())])
+def test_query_rejects_result_of_the_wrong_type(answer: query_results.QueryResult) -> None:
     """Regression: AttributeError and IndexError reached the caller."""
     with pytest.raises(InvalidRequest):
-        query_builders.level("apple").value(queries.encode_query_result(answer))
+        query_builders.level("apple").value(query_results.encode_query_result(answer))
 
 
 def test_watch_reports_no_change_for_command_without_effects() -> None:
@@ -399,8 +399,8 @@ def test_watch_reports_no_change_for_command_without_effects() -> None:
 
 def watched(*effects: Effect) -> list[Change | Progress]:
     """Return the events that a watch yields for a command with these effects."""
-    row = queries.HistoryRow(1, 0, 1, "till", msgspec.msgpack.encode(effects))
-    return list(Watch(after=0).read(queries.History(1, 7, 0, (1, 0), (row,))))
+    row = query_results.HistoryRow(1, 0, 1, "till", msgspec.msgpack.encode(effects))
+    return list(Watch(after=0).read(query_results.History(1, 7, 0, (1, 0), (row,))))
 
 
 @pytest.mark.slow

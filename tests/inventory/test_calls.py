@@ -21,7 +21,7 @@ from distinv.errors import (
 )
 from distinv.inventory.protocol.commands import decode_command_untrusted, session_key
 from distinv.inventory.protocol.outcomes import Cancelled, TextRejection, Trimmed, encode_outcome
-from distinv.inventory.protocol.queries import Failure, encode_query_result
+from distinv.inventory.protocol.query_results import Failure, encode_query_result
 from distinv.model import Line
 
 BUILDERS = {

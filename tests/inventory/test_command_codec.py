@@ -24,7 +24,8 @@ from distinv.inventory.protocol.commands import (
 )
 from distinv.inventory.protocol.hashes import payload_hash
 from distinv.inventory.protocol.outcomes import decode_outcome
-from distinv.inventory.protocol.queries import decode_query_result, decode_query_untrusted
+from distinv.inventory.protocol.queries import decode_query_untrusted
+from distinv.inventory.protocol.query_results import decode_query_result
 from distinv.model import Line
 
 SAMPLES: list[calls.Call[Any]] = [

@@ -10,7 +10,7 @@ from distinv.api import calls, query_builders
 from distinv.api.values import Resolution
 from distinv.errors import InsufficientStock, OutcomeUnknown, UnknownItem
 from distinv.inventory.protocol.commands import session_key
-from distinv.inventory.protocol.queries import KeyStatus
+from distinv.inventory.protocol.query_results import KeyStatus
 from distinv.model import Receipt
 from distinv.store.inventory_store import InventoryStore
 

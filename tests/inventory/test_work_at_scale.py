@@ -21,6 +21,7 @@ from distinv.api.calls import together
 from distinv.config import Limits
 from distinv.inventory.protocol import commands as c
 from distinv.inventory.protocol import queries as q
+from distinv.inventory.protocol import query_results
 from distinv.inventory.protocol.declarations import QUERIES, BaseOperation, BaseQuery
 from distinv.inventory.protocol.history import fingerprint
 from distinv.inventory.protocol.incoming import IncomingState
@@ -326,8 +327,10 @@ def work_of(name: str, shop: PreparedStore, folder: Path, limits: Limits = LIMIT
         store.put_item("FIRST")  # The first command also opens the session.
         with counted_work(store.machine._database) as work:
             if isinstance(case, BaseQuery):
-                result = q.decode_query_result(store.machine.query(q.encode_query(case)))
-                assert not isinstance(result, q.Failure)
+                result = query_results.decode_query_result(
+                    store.machine.query(q.encode_query(case))
+                )
+                assert not isinstance(result, query_results.Failure)
             else:
                 run_now(backend_of(store).send(together([case], "new-key"), None))
     return work

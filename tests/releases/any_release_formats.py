@@ -23,13 +23,15 @@ def formats() -> dict:
         import_module(f"{inventory}.{name}")
         for name in ("commands", "queries", "outcomes", "history")
     )
+    has_results = (package / "inventory/protocol/query_results.py").exists()
+    results = import_module(f"{inventory}.query_results") if has_results else queries
     roots = {
         "commands": commands.Command,
         "operations": commands.Operation,
         "log commands": batch.LogCommand,
         "messages": messages.Message,
         "queries": queries.Query,
-        "query results": getattr(queries, "QueryResult", None) or queries.Answer,
+        "query results": getattr(results, "QueryResult", None) or results.Answer,
         "outcomes": getattr(outcomes, "Recorded", outcomes.Outcome),
         "effects": history.Effect,
     }

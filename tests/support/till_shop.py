@@ -8,7 +8,7 @@ from distinv import InventoryStore, OutcomeUnknown, Unavailable
 from distinv.api.backend import Backend, backend_of
 from distinv.api.blocking import run_now
 from distinv.errors import DistinvError, Refused
-from distinv.inventory.protocol.queries import History
+from distinv.inventory.protocol.query_results import History
 from distinv.methods.blocking_methods import BlockingInventory
 from distinv.model import datetime_of
 from distinv.sync import Till

@@ -5,7 +5,7 @@ from distinv.api.calls import Call
 from distinv.api.watching import Watch
 from distinv.entry import Ballot, EntryKind, make_entry
 from distinv.inventory.apply.machine import StateMachine
-from distinv.inventory.protocol.queries import History
+from distinv.inventory.protocol.query_results import History
 from distinv.model import Progress
 from distinv.wire.batch import OpenCommand, SessionCommand, encode_batch, session_id
 

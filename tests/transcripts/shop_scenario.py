@@ -18,7 +18,7 @@ from distinv.api.calls import Call
 from distinv.client.open_calls import Completion
 from distinv.core.events import Submit
 from distinv.entry import EntryKind
-from distinv.inventory.protocol import queries
+from distinv.inventory.protocol import query_results
 from distinv.inventory.protocol.commands import PutItem, Receive, Ship, decode_command_untrusted
 from distinv.inventory.protocol.outcomes import Accepted, TextRejection, decode_outcome
 from distinv.wire import messages
@@ -200,10 +200,10 @@ class ShopScenario:
     def _stock(self, sku: str) -> dict[str, int]:
         found: dict[str, int] = {}
         for server in self._living():
-            answer = queries.decode_query_result(
+            answer = query_results.decode_query_result(
                 server.machine.query(query_builders.level(sku).encode())
             )
-            assert isinstance(answer, queries.Levels), answer
+            assert isinstance(answer, query_results.Levels), answer
             found[letter(server.id)] = answer.levels[0].on_hand
         return found
 

@@ -13,7 +13,8 @@ from distinv.api.backend import Backend
 from distinv.api.many_lists import rows_of_each
 from distinv.api.query_builders import PreparedQuery
 from distinv.api.values import ledger_entries_of
-from distinv.inventory.protocol.queries import EntryKey, FormerUnitsQuery, LedgerPage, Measure
+from distinv.inventory.protocol.queries import EntryKey, FormerUnitsQuery
+from distinv.inventory.protocol.query_results import LedgerPage, Measure
 from distinv.model import MAIN, Item, LedgerEntry, Page
 
 

@@ -12,7 +12,7 @@ from distinv.api.query_builders import PreparedQuery
 from distinv.api.values import ledger_entries_of
 from distinv.errors import InvalidRequest
 from distinv.inventory.protocol.level_key import LevelKey
-from distinv.inventory.protocol.queries import LedgerPage, LedgerRow
+from distinv.inventory.protocol.query_results import LedgerPage, LedgerRow
 from distinv.model import LedgerEntry, Page, datetime_of
 
 BriefEntry: TypeAlias = LedgerRow

@@ -18,8 +18,9 @@ from distinv.api.history.reading import command_pages, latest_seq
 from distinv.api.query_builders import PreparedQuery
 from distinv.errors import InvalidRequest
 from distinv.inventory.protocol.history import LineEffect
-from distinv.inventory.protocol.queries import LevelListQuery, Levels, PastLevelListQuery
+from distinv.inventory.protocol.queries import LevelListQuery, PastLevelListQuery
 from distinv.inventory.protocol.queries import Moment as Moment
+from distinv.inventory.protocol.query_results import Levels
 
 SEARCH_COST = 1_000
 """The time that a search for one level takes, as a number of lines that a pass reads meanwhile."""

@@ -10,7 +10,7 @@ import msgspec
 from distinv.api.arguments import check_keywords, id_of
 from distinv.api.values import UNKNOWN_QUERY, UPGRADE_SERVERS, class_of
 from distinv.errors import InvalidRequest, VersionMismatch
-from distinv.inventory.protocol import queries
+from distinv.inventory.protocol import queries, query_results
 from distinv.inventory.protocol.rejections import with_reason
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import Cursor, Page, Read
@@ -64,8 +64,8 @@ class PreparedQuery[T_co](msgspec.Struct, frozen=True):
 
         If the query failed, raises NotFound, InvalidRequest or VersionMismatch, without a seq.
         """
-        decoded = queries.decode_query_result(answer)
-        if isinstance(decoded, queries.Failure):
+        decoded = query_results.decode_query_result(answer)
+        if isinstance(decoded, query_results.Failure):
             if decoded.message == UNKNOWN_QUERY and isinstance(self.query, _QUERIES_OF_PROTOCOL_11):
                 raise VersionMismatch(UPGRADE_SERVERS)
             # In a variable, the error would form a cycle that keeps a dropped store open.

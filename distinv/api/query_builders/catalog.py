@@ -6,7 +6,7 @@ from distinv.api.arguments import exact_int, text
 from distinv.api.query_builders.base import PreparedQuery, ReadOptions, prepare, prepare_page
 from distinv.api.values import item_of, location_of, low_stock_of, reorder_of
 from distinv.errors import InvalidRequest
-from distinv.inventory.protocol import queries
+from distinv.inventory.protocol import queries, query_results
 from distinv.inventory.protocol.gtins import gtin_of
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import Cursor, Item, Location, LowStock, Page, Reorder
@@ -155,7 +155,7 @@ def get_reorder_point(sku: str, **options: Unpack[ReadOptions]) -> PreparedQuery
     # Only the catalog can tell an unknown item from one without a reorder point.
     if_absent = prepare(queries.ItemQuery(text(sku)), options, lambda _: None)
 
-    def read(page: queries.LowStocks) -> Any:
+    def read(page: query_results.LowStocks) -> Any:
         return next((row.reorder_point for row in page.rows if row.sku == sku), if_absent)
 
     # A SKU sorts before all others that start with it.

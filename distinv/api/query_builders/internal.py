@@ -7,7 +7,7 @@ from distinv.api.arguments import text
 from distinv.api.past_arguments import split_cursor
 from distinv.api.query_builders.base import PreparedQuery, ReadOptions, prepare, prepare_page
 from distinv.api.values import Resolution, resolution_of
-from distinv.inventory.protocol import queries
+from distinv.inventory.protocol import queries, query_results
 from distinv.inventory.protocol.incoming import IncomingRow
 from distinv.inventory.protocol.kits import Components
 from distinv.inventory.protocol.outcomes import ItemRow, LevelRow
@@ -47,12 +47,12 @@ def incoming_rows(after: Any, limit: int) -> PreparedQuery[Page[IncomingRow]]:
     )
 
 
-def history(after: tuple[int, int] | None, limit: int) -> PreparedQuery[queries.History]:
+def history(after: tuple[int, int] | None, limit: int) -> PreparedQuery[query_results.History]:
     """Read the raw history after a position. The `watching` module turns it into changes."""
-    return prepare(queries.HistoryQuery(after, limit), {}, _expect(queries.History))
+    return prepare(queries.HistoryQuery(after, limit), {}, _expect(query_results.History))
 
 
-def command_at(seq: int) -> PreparedQuery[queries.History]:
+def command_at(seq: int) -> PreparedQuery[query_results.History]:
     """Read the raw history of one command."""
     return history((seq - 1, 1 << 62), 1)
 
@@ -104,9 +104,9 @@ def unknown(skus: Sequence[str], locations: Sequence[str] = ()) -> PreparedQuery
     )
 
 
-def latest_counts(keys: Sequence[tuple[str, str]]) -> PreparedQuery[queries.LatestCounts]:
+def latest_counts(keys: Sequence[tuple[str, str]]) -> PreparedQuery[query_results.LatestCounts]:
     """Find the latest physical count of up to 1,000 (sku, location) pairs."""
-    return prepare(queries.LatestCountsQuery(tuple(keys)), {}, _expect(queries.LatestCounts))
+    return prepare(queries.LatestCountsQuery(tuple(keys)), {}, _expect(query_results.LatestCounts))
 
 
 def reversals(reference: str) -> PreparedQuery[tuple[int, ...]]:

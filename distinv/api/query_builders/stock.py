@@ -21,7 +21,7 @@ from distinv.api.past_arguments import end_of, moment_of, pinning_cursor, split_
 from distinv.api.query_builders.base import PreparedQuery, ReadOptions, prepare, prepare_page
 from distinv.api.values import ledger_entries_of, level_of
 from distinv.errors import InvalidRequest
-from distinv.inventory.protocol import queries
+from distinv.inventory.protocol import queries, query_results
 from distinv.model import MAIN, Cursor, Digest, LedgerEntry, Level, Page
 
 __all__ = [
@@ -70,7 +70,7 @@ def level(
 
 
 def _past_level(query: queries.PastLevelQuery, options: ReadOptions) -> PreparedQuery[Level]:
-    def read(answer: queries.PastLevels) -> Any:
+    def read(answer: query_results.PastLevels) -> Any:
         if answer.levels:
             return level_of(answer.levels[0], answer.pins[0].seq)
         return _past_level(msgspec.structs.replace(query, pins=answer.pins), options)
@@ -230,7 +230,7 @@ def list_levels(
     )
 
 
-def _past_page(page: queries.PastLevels) -> Page[Level]:
+def _past_page(page: query_results.PastLevels) -> Page[Level]:
     # A page that is merged from partitions has no position of its own.
     as_of = min(page.seq, page.pins[0].seq)
     return Page(tuple(level_of(row, as_of) for row in page.levels), pinning_cursor(page), as_of)
@@ -317,8 +317,8 @@ def ledger(
         fields = msgspec.structs.asdict(query)
         query = queries.LedgerUntilQuery(**fields, until=moment_of("until", end_of(until)))
 
-    def read(page: queries.LedgerPage) -> Page[LedgerEntry]:
-        facts = page.facts if isinstance(page, queries.LedgerPageWithFacts) else ()
+    def read(page: query_results.LedgerPage) -> Page[LedgerEntry]:
+        facts = page.facts if isinstance(page, query_results.LedgerPageWithFacts) else ()
         return Page(ledger_entries_of(page.entries, facts), page.next, page.seq, page.archived_to)
 
     return prepare(query, options, read)

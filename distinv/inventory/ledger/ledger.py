@@ -14,13 +14,12 @@ from distinv.inventory.ledger.ledger_undos import is_undo
 from distinv.inventory.ledger.moments import check_not_a_date, pin_of
 from distinv.inventory.protocol.causes import may_override_evident
 from distinv.inventory.protocol.history import Record, ledger_rows
-from distinv.inventory.protocol.queries import (
+from distinv.inventory.protocol.queries import LedgerQuery, LedgerUntilQuery
+from distinv.inventory.protocol.query_results import (
     EntryFacts,
     LedgerPage,
     LedgerPageWithFacts,
-    LedgerQuery,
     LedgerRow,
-    LedgerUntilQuery,
 )
 from distinv.inventory.state.horizon import Horizon
 from distinv.inventory.state.numbering import SkippedRange

@@ -27,7 +27,7 @@ from distinv.inventory.protocol.history import (
     ledger_rows,
 )
 from distinv.inventory.protocol.level_key import LevelKey
-from distinv.inventory.protocol.queries import (
+from distinv.inventory.protocol.query_results import (
     CommandFacts,
     EntryFacts,
     History,

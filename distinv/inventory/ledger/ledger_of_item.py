@@ -17,7 +17,8 @@ from distinv.config import Limits
 from distinv.inventory.ledger.ledger_lines import Excerpt, count_lines
 from distinv.inventory.ledger.ledger_walk import Walk
 from distinv.inventory.protocol.history import DEFAULT_REASONS, KIND_NAMES
-from distinv.inventory.protocol.queries import LedgerQuery, LedgerRow
+from distinv.inventory.protocol.queries import LedgerQuery
+from distinv.inventory.protocol.query_results import LedgerRow
 from distinv.inventory.state.tables import Tables
 
 Entries: TypeAlias = list[tuple[int, LedgerRow]]

@@ -36,7 +36,7 @@ from distinv.inventory.ledger.ledger_index import (
 from distinv.inventory.ledger.ledger_lines import LineReader
 from distinv.inventory.ledger.ledger_walk import Walk
 from distinv.inventory.protocol.history import Kind, Record, decode_effects
-from distinv.inventory.protocol.queries import Measure, row_checksum
+from distinv.inventory.protocol.query_results import Measure, row_checksum
 from distinv.wire.key_lifetime import key_lifetime_us
 
 HistoryPosition: TypeAlias = tuple[int, int]
@@ -45,7 +45,7 @@ HistoryPosition: TypeAlias = tuple[int, int]
 Number 0 is the command with that seq. Higher numbers are the expiries after that command.
 """
 Line: TypeAlias = tuple[int, int, int, str, bytes]
-"""The fields of a `queries.HistoryRow`."""
+"""The fields of a `query_results.HistoryRow`."""
 
 _encode = msgspec.msgpack.Encoder().encode
 _COMMAND = itemgetter(0, 2, 3, 4)

@@ -15,7 +15,7 @@ from distinv.inventory.ledger.ledger_outlines import Outline, Outlines, OutlineS
 from distinv.inventory.ledger.ledger_reversals import DEPTH_MAX, ReversalTracer
 from distinv.inventory.protocol.history import UNDO_REFERENCE, Kind
 from distinv.inventory.protocol.level_key import LevelKey
-from distinv.inventory.protocol.queries import EntryFacts, LedgerRow
+from distinv.inventory.protocol.query_results import EntryFacts, LedgerRow
 
 Shares: TypeAlias = dict[tuple[str, str], int]
 """Signed units by reference and cause, in their booked order."""

@@ -10,7 +10,8 @@ from distinv.inventory.ledger.ledger_outlines import has_kind
 from distinv.inventory.ledger.ledger_table import measure_in
 from distinv.inventory.protocol.history import Effect, Kind, decode_effects
 from distinv.inventory.protocol.outcomes import ItemRow, PartSet
-from distinv.inventory.protocol.queries import EntryKey, Measure
+from distinv.inventory.protocol.queries import EntryKey
+from distinv.inventory.protocol.query_results import Measure
 from distinv.inventory.state.tables import Tables
 
 UNKNOWN_MEASURE: Measure = ("?", 0)

@@ -5,7 +5,7 @@ order of fields never change, and new ones are appended.
 
 Start with `Ship` in `operations.stock`, and with `declarations`, which explains its decorator.
 `commands` combines and validates operations, `outcomes` has their results, and `history` has the
-form in which the ledger keeps them. `queries` has the reads and their results.
+form in which the ledger keeps them. `queries` has the reads, and `query_results` their results.
 
 The code uses these words, besides those of `apply`:
 

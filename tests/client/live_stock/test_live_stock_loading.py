@@ -11,7 +11,7 @@ from distinv import LiveStock, Unavailable, calls, new_key
 from distinv.api.backend import backend_of
 from distinv.client.follower_pages import FollowerPages
 from distinv.credentials import make_claims
-from distinv.inventory.protocol import queries
+from distinv.inventory.protocol import queries, query_results
 from distinv.server.clients.reads import ClientReads
 from distinv.testing import MemoryCluster, jumping_clock
 from distinv.wire.keyring import make_credential
@@ -42,13 +42,13 @@ def answers(monkeypatch):
 
     def counted(reads, client, query, encoded):
         kind = type(queries.decode_query_untrusted(query.query))
-        result = queries.decode_query_result(encoded)
+        result = query_results.decode_query_result(encoded)
         if reads._context.view.leader == reads._context.node.self_id:
             answers.of_leader[kind] += 1
         else:
             answers.of_followers[kind] += 1
             result = answers.change(result)
-        reply(reads, client, query, queries.encode_query_result(result))
+        reply(reads, client, query, query_results.encode_query_result(result))
 
     monkeypatch.setattr(ClientReads, "_reply", counted)
     monkeypatch.setattr("distinv.api.paging.PAGE_ROWS", 1)
@@ -119,8 +119,8 @@ async def test_load_avoids_followers_with_another_history(answers):
 
 async def test_leader_supplies_the_pages_that_followers_reject(answers):
     def without_thresholds(result):
-        if isinstance(result, queries.Thresholds):
-            return queries.Failure(result.seq, "invalid_request", "unknown query")
+        if isinstance(result, query_results.Thresholds):
+            return query_results.Failure(result.seq, "invalid_request", "unknown query")
         return result
 
     answers.change = without_thresholds

@@ -14,7 +14,7 @@ from support.inventory.inventory_kit import DAY_US, CheckedStore, intercept
 
 from distinv.errors import Unavailable
 from distinv.files.formats import writing
-from distinv.inventory.protocol.queries import History
+from distinv.inventory.protocol.query_results import History
 
 POSIX = pytest.mark.skipif(sys.platform == "win32", reason="needs POSIX files")
 

@@ -16,7 +16,7 @@ from distinv.errors import DistinvError
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol.commands import Kind
 from distinv.inventory.protocol.history import decode_effects
-from distinv.inventory.protocol.queries import HistoryRow
+from distinv.inventory.protocol.query_results import HistoryRow
 from distinv.wire.batch import ClusterSettings, SessionCommand
 from distinv.wire.shared_limits import encode_limits
 from distinv.wire.versions import NEWEST_PROTOCOL

@@ -6,7 +6,7 @@ from distinv.api import calls, query_builders
 from distinv.client.status_assembly import store_problems
 from distinv.config import SECOND
 from distinv.errors import StoreDamaged
-from distinv.inventory.protocol import queries
+from distinv.inventory.protocol import query_results
 from distinv.inventory.protocol.outcomes import decode_outcome
 from distinv.testing.virtual_hosts import Server
 from support.server.virtual_cluster import VirtualCluster, first_entry, level_of, status
@@ -45,7 +45,7 @@ class RepairCluster(VirtualCluster):
         return level_of(self.ends(self.till.ask(query_builders.level("mug"), **options)))[0]
 
     def ledger_error(self):
-        result = queries.decode_query_result(
+        result = query_results.decode_query_result(
             self.ends(self.till.ask(query_builders.ledger())).value
         )
         return getattr(result, "code", None)

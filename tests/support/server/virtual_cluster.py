@@ -21,7 +21,7 @@ from distinv.entry import (
     encode_voters,
     make_entry,
 )
-from distinv.inventory.protocol import queries
+from distinv.inventory.protocol import query_results
 from distinv.testing.virtual_hosts import Client, Server
 from distinv.testing.virtual_network import VirtualNetwork
 from distinv.transport.api import Address
@@ -188,6 +188,6 @@ def info_of(server: Server, other: Server) -> ServerInfo:
 def level_of(completion: Completion) -> tuple[int, int]:
     """Return the quantity on hand and the seq at which it was read."""
     assert isinstance(completion.value, bytes)
-    answer = queries.decode_query_result(completion.value)
-    assert isinstance(answer, queries.Levels)
+    answer = query_results.decode_query_result(completion.value)
+    assert isinstance(answer, query_results.Levels)
     return answer.levels[0].on_hand, answer.seq

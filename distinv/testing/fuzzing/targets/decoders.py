@@ -16,7 +16,7 @@ from distinv.election import bully, ring
 from distinv.election.api import ElectionContext, ElectionFactory
 from distinv.entry import Ballot, NodeId
 from distinv.errors import BadDatagram, DistinvError
-from distinv.inventory.protocol import queries
+from distinv.inventory.protocol import query_results
 from distinv.inventory.protocol.outcomes import decode_outcome, encode_outcome
 from distinv.multicast.api import Deliver, MulticastContext
 from distinv.multicast.fanout import fanout
@@ -325,9 +325,9 @@ def _outcome(data: bytes) -> None:
 
 
 def _answer(data: bytes) -> None:
-    answer = queries.decode_query_result(data)
-    known = queries.encode_query_result(answer)
-    assert queries.decode_query_result(known) == answer
+    answer = query_results.decode_query_result(data)
+    known = query_results.encode_query_result(answer)
+    assert query_results.decode_query_result(known) == answer
     read_everything(known)
 
 

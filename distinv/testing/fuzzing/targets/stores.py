@@ -16,7 +16,7 @@ import msgspec
 from distinv.entry import Ballot, EntryKind, make_entry
 from distinv.errors import InvalidRequest
 from distinv.inventory.apply.machine import Applied, StateMachine
-from distinv.inventory.protocol import queries
+from distinv.inventory.protocol import queries, query_results
 from distinv.inventory.protocol.commands import (
     decode_command_untrusted,
     encode_command,
@@ -134,7 +134,7 @@ class _Queries(_StoreFuzz):
         super().__init__(seed, captured(False).queries, self._ask, InvalidRequest)
 
     def _ask(self, data: bytes) -> None:
-        answer = queries.decode_query_result(self.machine.query(data))
+        answer = query_results.decode_query_result(self.machine.query(data))
         query = queries.decode_query_untrusted(data, self.limits)
         again = queries.decode_query_untrusted(queries.encode_query(query), self.limits)
         assert again == query
