@@ -275,6 +275,8 @@ def test_exported_workbook_is_imported_literally(tmp_path: Path) -> None:
 def test_plain_levels_are_exported_without_converting_each_one(
     shop: CheckedStore, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("distinv.api.query_builders.stock.level_of", lambda *_: pytest.fail("a Level"))
+    monkeypatch.setattr(
+        "distinv.api.query_builders.stock.level_of", lambda *_: pytest.fail("a Level")
+    )
     monkeypatch.setattr(writing, "_cell", lambda _: pytest.fail("a converted cell"))
     assert shop.export(tmp_path / "stock.csv").rows == 2
