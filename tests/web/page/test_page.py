@@ -22,7 +22,7 @@ from distinv.inventory.protocol.kinds import MOVEMENTS
 from distinv.testing import jumping_clock
 from distinv.web import page
 from distinv.web.page.frame.language import LANGUAGES, FormError
-from distinv.web.page.frame.visit import macros
+from distinv.web.page.frame.rendering import macros
 from distinv.web.page.stock.chart import curve_of
 from distinv.wire.keyring import make_credential
 

@@ -178,7 +178,7 @@ async def _save(visit: Visit, form: _Form) -> Response:
         reference, receipt = await _create(visit, form, send, key)
     else:
         reference = form.order.reference
-        async with visit.counting_lock:
+        async with visit.shared.counting_lock:
             await _check_unchanged(visit, form, key)
             receipt = await send(reference=reference, update=True, idempotency_key=key)
     await visit.catch_up(receipt.seq)

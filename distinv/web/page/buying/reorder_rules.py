@@ -15,6 +15,7 @@ from distinv.errors import DistinvError, VersionMismatch
 from distinv.inventory.protocol.incoming import ALL_LOCATIONS, ReorderRow
 from distinv.model import Item, Reorder
 from distinv.web.page.frame.language import FormError
+from distinv.web.page.frame.typed_quantities import typed_quantity
 from distinv.web.page.frame.visit import READ_TIMEOUT_S, PageRoute, Visit
 from distinv.web.page.stock.item_supplier import named_supplier, with_supplier
 
@@ -152,7 +153,9 @@ def _rule_change(visit: Visit, item: Item, location: str) -> list[calls.Call[Any
     removal = calls.set_reorder_point(item.sku, None, location=location or None)
     if not any(entered):
         return [removal]
-    point, up_to, multiple = (visit.quantity(text, item) if text else None for text in entered)
+    point, up_to, multiple = (
+        typed_quantity(visit, text, item) if text else None for text in entered
+    )
     if point is None:
         raise FormError(_("Enter a reorder point, or empty the two fields beside it."))
     if up_to is not None and up_to < point:

@@ -1,4 +1,4 @@
-"""The choice of a stocktake, so that everybody at a location counts in the same one."""
+"""Reading and choosing a stocktake, so that everybody at a location counts in the same one."""
 
 from collections.abc import Collection
 from typing import Any
@@ -11,6 +11,12 @@ from distinv.api.history.stocktake_copies import StocktakeCopy
 from distinv.inventory.protocol.rules import ABANDONED_AFTER_US, LIMITS
 from distinv.web.page.frame.language import FormError
 from distinv.web.page.frame.visit import READ_TIMEOUT_S, Visit
+
+
+async def read_stocktake(visit: Visit, number: int, timeout: float | None = None) -> StocktakeCopy:
+    """Return a stocktake as it is now, without reading all of its lines again."""
+    copies = visit.shared.open_stocktakes
+    return await copies.read(backend_of(visit.client), visit.stock.copy.cluster, number, timeout)
 
 
 def is_old(visit: Visit, entered_us: int) -> bool:
@@ -33,7 +39,7 @@ async def _open_at(visit: Visit, location: str) -> list[int]:
 async def with_room(visit: Visit, location: str, lines: int = 1) -> StocktakeCopy | None:
     """Return the location's newest open stocktake that can take more lines."""
     for number in await _open_at(visit, location):
-        stocktake = await visit.stocktake(number, READ_TIMEOUT_S)
+        stocktake = await read_stocktake(visit, number, READ_TIMEOUT_S)
         if len(stocktake.lines) + lines <= LIMITS.lines_per_command:
             return stocktake
     return None
@@ -46,7 +52,7 @@ async def join(
     if stocktake := await with_room(visit, location, lines):
         return stocktake
     opened = await visit.client.open_count(location=location, idempotency_key=key)
-    return await visit.stocktake(opened.id)
+    return await read_stocktake(visit, opened.id)
 
 
 async def continuation(
@@ -91,7 +97,7 @@ async def continuation(
 async def _counting(visit: Visit, location: str, skus: Collection[str]) -> StocktakeCopy | None:
     """Return the open stocktake that has a line in force for one of the items."""
     for number in await _open_at(visit, location):
-        stocktake = await visit.stocktake(number, READ_TIMEOUT_S)
+        stocktake = await read_stocktake(visit, number, READ_TIMEOUT_S)
         lines = [stocktake.lines[sku] for sku in skus if sku in stocktake.lines]
         if any(not line.superseded for line in lines):
             return stocktake

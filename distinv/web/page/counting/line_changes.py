@@ -15,7 +15,9 @@ from distinv.inventory.protocol.rejections import Reason, reason_of
 from distinv.model import CountLine, Item, datetime_of
 from distinv.web.idempotency import is_stored
 from distinv.web.page.counting import counting_device, joining
+from distinv.web.page.counting.joining import read_stocktake
 from distinv.web.page.frame.language import FormError
+from distinv.web.page.frame.typed_quantities import typed_quantity
 from distinv.web.page.frame.typed_times import FIELD_CHARS, past_time
 from distinv.web.page.frame.visit import Visit
 from distinv.web.page.goods import header, queued
@@ -71,7 +73,7 @@ async def record_scan(visit: Visit, number: int, item: Item) -> Recorded:
     quantity = 1
     if total:
         terms = total.removeprefix("+").split("+")
-        quantity = sum(visit.quantity(term, item) for term in terms)
+        quantity = sum(typed_quantity(visit, term, item) for term in terms)
     if item.components and not quantity:  # This would record that there are none of the parts.
         raise FormError(_("Enter a quantity above 0."))
     stocktake = await add(visit, number, item.sku, quantity, reason=TOTAL if total else SCAN)
@@ -114,7 +116,7 @@ async def add(visit: Visit, number: int, sku: str, quantity: int, *, reason: str
     may_be_edited = visit.form.get("total") and queued.made_at(visit) is None
     if not may_be_edited and await _was_sent(visit, sku):
         return number
-    stocktake = await visit.stocktake(number)
+    stocktake = await read_stocktake(visit, number)
     location = stocktake.header.location
     units = in_parts(visit.stock.copy, {sku: quantity})
     typed = typed_time(visit)
@@ -205,7 +207,7 @@ async def take_back(visit: Visit, number: int, sku: str, action: str) -> int:
     _ = visit.language
     if await _was_sent(visit, sku):
         return 0
-    stocktake = await visit.stocktake(number)
+    stocktake = await read_stocktake(visit, number)
     lines = stocktake.lines
     if not stocktake.is_open:
         raise FormError(_("This stocktake is closed."))

@@ -30,6 +30,7 @@ from distinv.web.page.counting import (
     late_counts,
     line_changes,
 )
+from distinv.web.page.counting.joining import read_stocktake
 from distinv.web.page.frame.language import FormError
 from distinv.web.page.frame.listing import (
     FilteredRows,
@@ -144,7 +145,7 @@ async def _undone(visit: Visit, counts: Sequence[Count]) -> list[int]:
 async def begin(visit: Visit) -> Response:
     try:
         location = header.location(visit)
-        async with visit.counting_lock:
+        async with visit.shared.counting_lock:
             if visit.number("discard"):
                 await _discard_abandoned(visit, visit.number("discard"))
             joined = await joining.join(visit, location, key=visit.form.get("key"))
@@ -156,7 +157,7 @@ async def begin(visit: Visit) -> Response:
 
 async def _discard_abandoned(visit: Visit, number: int) -> None:
     _ = visit.language
-    stocktake = await visit.stocktake(number)
+    stocktake = await read_stocktake(visit, number)
     if not stocktake.is_open:
         return
     if not joining.is_old(visit, stocktake.last_entered_us):
@@ -174,7 +175,7 @@ async def stocktake(visit: Visit, remedies: Remedies | None = None) -> Response:
     except FormError as error:
         at = None
         visit.fail(error)
-    stocktake = await visit.stocktake(visit.number("id"), READ_TIMEOUT_S)
+    stocktake = await read_stocktake(visit, visit.number("id"), READ_TIMEOUT_S)
     # The browser's queue needs only the outcome of its entry. A live update brings the lists.
     is_brief = bool(visit.query.get("brief"))
     count = stocktake.count(with_lines=not is_brief)
@@ -312,7 +313,7 @@ async def _book(visit: Visit) -> Response:
     when = line_changes.typed_text(visit)
     try:
         is_undated = not when and queued.is_undated(visit)  # A typed time needs no clock.
-        async with visit.counting_lock:
+        async with visit.shared.counting_lock:
             if action == "apply":
                 return await _apply(visit, number)
             if action == "orders":
@@ -364,7 +365,7 @@ async def _offer_recount(visit: Visit, error: InsufficientStock | CountBelowComm
     _ = visit.language
     skus = [shortage.sku for shortage in error.shortages]
     if reason_of(error)[0] is Reason.COUNT_OUTDATED:
-        items = visit.some_of([visit.name_of(sku) for sku in skus], _NAMES_SHOWN)
+        items = _.some_of([visit.name_of(sku) for sku in skus], _NAMES_SHOWN)
         problem = _("Not booked: more was sold or removed than was counted: {items}.", items=items)
         visit.fail(FormError(problem))
     else:
@@ -381,7 +382,7 @@ async def _apply(visit: Visit, number: int) -> Response:
             raise FormError(
                 _("Nothing was booked. First say which orders had left when you counted.")
             )
-    if "sums" not in visit.form and _doubtful_sums(await visit.stocktake(number)):
+    if "sums" not in visit.form and _doubtful_sums(await read_stocktake(visit, number)):
         raise FormError(
             _("Nothing was booked. Answer the questions in the review, or count again.")
         )
@@ -397,7 +398,7 @@ async def _apply(visit: Visit, number: int) -> Response:
     try:
         receipt = await apply(if_version=version)
     except AnswerNeeded as error:
-        return late_counts.ask(visit, error, (await visit.stocktake(number)).lines)
+        return late_counts.ask(visit, error, (await read_stocktake(visit, number)).lines)
     except StaleVersion:
         count = await visit.client.get_count(number)
         if count.state == "open" and version not in (None, count.version):

@@ -2,7 +2,7 @@
 
 import re
 import tomllib
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from decimal import Decimal
 from importlib.resources import files
 
@@ -66,6 +66,14 @@ class Language:
         text = format(amount.normalize(), "+,f" if signed and amount else ",f")
         text = text.translate(str.maketrans(".,-", f"{self.decimal}{self.thousands}−"))
         return text if unit in ("each", "") else f"{text}\xa0{unit}"
+
+    def some_of(self, names: Sequence[str], count: int, separator: str = ", ") -> str:
+        """Join the first `count` names, and say how many are left out."""
+        shown = separator.join(names[:count])
+        if len(names) <= count:
+            return shown
+        rest = self("and {count} more", count=self.number(len(names) - count))
+        return f"{shown} {rest}"
 
     def unit_name(self, unit: str) -> str:
         return self("pieces") if unit == "each" else unit

@@ -140,7 +140,7 @@ def scanned_sku(visit: Visit, code: str) -> str | None:
         raise FormError(
             _(
                 "Several items have this barcode. Enter one of: {skus}.",
-                skus=visit.some_of(skus, 10),
+                skus=_.some_of(skus, 10),
             )
         )
     return skus[0] if skus else None

@@ -1,83 +1,45 @@
-"""Per-request state of the page: the visitor's client, language and form, and template helpers."""
+"""One request to the page: its query and form, the visitor who sent it, and the response."""
 
 import secrets
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime, timedelta
-from functools import cache
 from hashlib import blake2b
-from importlib.resources import files
 from typing import Any, Literal, TypeAlias, get_args
 from urllib.parse import parse_qsl, urlencode
 
 import anyio
-from attrs import frozen
-from jinja2 import Environment, PackageLoader, StrictUndefined
+from attrs import Factory, frozen
 from starlette.datastructures import QueryParams
 from starlette.requests import Request
 from starlette.responses import HTMLResponse, RedirectResponse, Response
 
 from distinv import errors
 from distinv._util.collation import natural_key
-from distinv._util.majority import Attendance
-from distinv._util.messages import text_of
-from distinv._util.server_labels import server_labels
 from distinv.api.backend import backend_of
 from distinv.api.history.entered import StocktakeCache
-from distinv.api.history.stocktake_copies import StocktakeCopies, StocktakeCopy
-from distinv.api.open_orders import Obstacle, ShortageError, obstacles_of
+from distinv.api.history.stocktake_copies import StocktakeCopies
 from distinv.client.client import InventoryClient
 from distinv.client.live import LiveStock
 from distinv.credentials import Claims
 from distinv.http_errors import status_of
-from distinv.inventory.protocol.kinds import MOVEMENTS
 from distinv.inventory.protocol.ownership import LAYOUT_SKU
-from distinv.inventory.protocol.rejections import Reason, is_of_other_credential, reason_of
-from distinv.model import MAIN, TRANSIT, Item, Receipt, Shortage, datetime_of
+from distinv.model import MAIN, TRANSIT, Item, Receipt, datetime_of
 from distinv.web.conditions import for_query
 from distinv.web.guards import headers_of
 from distinv.web.idempotency import KeysInUse
 from distinv.web.page.frame.cluster_clock import ClusterClock
-from distinv.web.page.frame.entry_facts import (
-    happened_at,
-    shown_location,
-    shown_note,
-    shown_reason,
-    shown_reference,
-    typed_note,
-)
-from distinv.web.page.frame.foreign_errors import describe_error
-from distinv.web.page.frame.language import FormError, Language, QuantityQuestioned, choose_language
-from distinv.web.page.goods.booking import Booking
+from distinv.web.page.frame.error_texts import Explainer
+from distinv.web.page.frame.item_names import item_or_substitute, name_of
+from distinv.web.page.frame.language import FormError, QuantityQuestioned, choose_language
+from distinv.web.page.frame.rendering import checksum_of, render_template
 from distinv.web.problems import RequestError
 
 LANGUAGE_COOKIE = "distinv-language"
 READ_TIMEOUT_S = 2.0
-STATIC = files("distinv.web.page") / "static"
 _RESULTS = ("booked", "undone", "saved", "deleted", "recount", "undated", "superseded", "partial")
 _SHOWN_ONCE = (*_RESULTS, "brief")
 """Query parameters that report a form's result. Links do not repeat them."""
-_CODE_CHARS_MIN, _CODE_CHARS_MAX = 4, 40
-"""Lengths of a code that is recognized next to other text in a field."""
-
-_TEMPLATES = Environment(
-    loader=PackageLoader("distinv.web.page"),
-    autoescape=True,
-    undefined=StrictUndefined,
-    trim_blocks=True,
-    lstrip_blocks=True,
-    auto_reload=False,
-)
-_TEMPLATES.globals["zip"] = zip
-_TEMPLATES.globals["happened_at"] = happened_at
-_TEMPLATES.filters["place"] = shown_location
-_TEMPLATES.filters["typed_note"] = typed_note
-_TEMPLATES.globals["shown_note"] = shown_note
-_TEMPLATES.globals["shown_reason"] = shown_reason
-_TEMPLATES.globals["shown_reference"] = shown_reference
-_TEMPLATES.globals["movement_labels"] = {
-    kind.name.lower(): each.label for kind, each in MOVEMENTS.items()
-}
 _HEADERS = {
     "Cache-Control": "no-store",
     "Content-Security-Policy": "default-src 'self'; form-action 'self'; frame-ancestors 'none'; "
@@ -117,23 +79,27 @@ class PageRoute:
     """Whether the form is safe to send twice, although it has no field `key`."""
 
 
+@frozen
+class Shared:
+    """The state that all requests of a process share."""
+
+    stock: LiveStock
+    keys: KeysInUse
+    routes: Sequence[PageRoute]
+    clock: ClusterClock = Factory(ClusterClock)
+    counting_lock: anyio.Lock = Factory(anyio.Lock)
+    """Keeps this process from changing a stocktake or order between a query and a command."""
+    stocktakes: StocktakeCache = Factory(StocktakeCache)
+    open_stocktakes: StocktakeCopies = Factory(StocktakeCopies)
+
+
 class NotModified(Exception):
     """The browser already has the page that a view is about to render."""
-
-
-def macros(template: str, language: Language, **values: Any) -> Any:
-    """Return the macros of a template, for text that is needed outside a page."""
-    return _TEMPLATES.get_template(f"{template}.html").make_module({"_": language, **values})
 
 
 def new_key() -> str:
     """Return an idempotency key for a new form."""
     return f"page-{secrets.token_hex(12)}"
-
-
-@cache
-def _checksum_of(static_name: str) -> str:
-    return blake2b((STATIC / static_name).read_bytes(), digest_size=4).hexdigest()
 
 
 def _in_order(locations: Iterable[str]) -> list[str]:
@@ -144,32 +110,18 @@ class Visit:
     client: InventoryClient
     """The visitor's client, set by `admit`."""
 
-    def __init__(
-        self,
-        request: Request,
-        stock: LiveStock,
-        keys: KeysInUse,
-        route: PageRoute,
-        routes: Sequence[PageRoute],
-        clock: ClusterClock,
-        counting_lock: anyio.Lock,
-        stocktakes: StocktakeCache,
-        open_stocktakes: StocktakeCopies,
-    ) -> None:
+    def __init__(self, request: Request, route: PageRoute, shared: Shared) -> None:
         self.request = request
-        self.stocktakes = stocktakes
-        self._open_stocktakes = open_stocktakes
-        self.clock = clock
-        self.counting_lock = counting_lock
-        """Keeps this process from changing a stocktake or order between a query and a command."""
         self.route = route
+        self.shared = shared
+        self.stock = shared.stock
+        self.clock = shared.clock
         self.headers = headers_of(request.scope)
         query = dict(request.query_params)
         self.workplace = query.pop("workplace", query.get("location", ""))
         """The location at which the visitor books, or "" if none is chosen."""
         self.query = QueryParams(query)
         self.form: Mapping[str, str] = {}
-        self.stock = stock
         self.language = choose_language(
             self.query.get("lang") or request.cookies.get(LANGUAGE_COOKIE, ""),
             request.headers.get("accept-language", ""),
@@ -178,13 +130,12 @@ class Visit:
         self.claims: Claims | None = None
         self.version = ""
         """ETag of the rendered page."""
-        self.booking: Booking | None = None
-        """The command that the "Booked" notice describes."""
+        self.template_values: dict[str, object] = {}
+        """Values for whichever template is rendered, including that of an error."""
         self.questioned = ""
         """The quantity that the visitor must confirm."""
         self.offer = ""
         """The question with which a refused form offers to book anyway. See `reporting`."""
-        self._keys, self._routes = keys, routes
         self._problem, self._status = "", 200
         self._received_s = anyio.current_time()
 
@@ -212,13 +163,6 @@ class Visit:
             return False
         return self.claims is None or self.claims.may(right)
 
-    def may_undo(self, booking: Booking) -> bool:
-        """Return whether there is anything to undo, and the visitor's credential allows it."""
-        if booking.is_undone or booking.entries == []:
-            return False
-        rights = ("count", "sell") if booking.is_sale else ("count",)
-        return any(self.may(right, booking.locations) for right in rights)
-
     def may_take_returns(self) -> bool:
         """Return whether the visitor may take back sold goods, whichever branch has sold them."""
         return self.may("sell") or self.may("count")
@@ -229,21 +173,6 @@ class Visit:
         layout = self.stock.copy.items.get(LAYOUT_SKU)
         is_partition = layout is not None and not layout.discontinued
         return is_partition or backend_of(self.client).is_partitioned
-
-    def server_labels(self) -> dict[int, str]:
-        return server_labels(self.stock.servers)
-
-    def unreachable_servers(self) -> list[str]:
-        labels = self.server_labels()
-        return [labels[server.node] for server in self.stock.servers if not server.reachable]
-
-    def voters(self) -> Attendance:
-        labels = self.server_labels()
-        voters = [server for server in self.stock.servers if server.votes]
-        return Attendance(
-            available=[labels[voter.node] for voter in voters if voter.reachable],
-            missing=[labels[voter.node] for voter in voters if not voter.reachable],
-        )
 
     def locations(self) -> list[str]:
         """Return the locations where the visitor may change stock."""
@@ -285,72 +214,11 @@ class Visit:
         text = self.query.get(name, "")
         return int(text) if text.isdecimal() and len(text) < 18 else 0
 
-    def quantity(self, text: str, item: Item, confirmed: str | None = None) -> int:
-        """Parse the text of a quantity field. Raises FormError.
-
-        A number that may be a scanned code is accepted only if `confirmed` repeats it. That
-        argument defaults to the form's field of the same name.
-        """
-        _, text = self.language, text.strip()
-        shown_unit = self.form.get("shown_unit", item.unit)
-        if shown_unit != item.unit:
-            advice = _("Check the quantity, and send the form again.")
-            raise FormError(f"{_.unit_change(item, shown_unit)} {advice}")
-        if confirmed is None:
-            confirmed = self.form.get("confirmed", "")
-        if text == confirmed or (found := self.code_in(text)) is None:
-            return _.quantity(text, item)
-        values = {"text": text, "code": found[0], "name": self.name_of(found[1])}
-        try:
-            _.quantity(text, item)
-        except FormError:
-            raise FormError(
-                _("“{text}” is not a quantity: {code} is the code of {name}.", **values)
-            ) from None
-        raise QuantityQuestioned(
-            _("Is {text} really the quantity? {code} is the code of {name}.", **values), text
-        )
-
-    def code_in(self, text: str) -> tuple[str, str] | None:
-        """Return a code that a scanner may have typed into a field, and the SKU that it means.
-
-        The code may precede or follow text that was already in the field.
-        """
-        sizes = range(min(len(text) - 1, _CODE_CHARS_MAX), _CODE_CHARS_MIN - 1, -1)
-        for code in text, *[part for size in sizes for part in (text[-size:], text[:size])]:
-            if skus := self.stock.copy.scanned(code):
-                return code, skus[0]
-        return None
-
-    async def stocktake(self, number: int, timeout: float | None = None) -> StocktakeCopy:
-        """Return a stocktake as it is now, without reading all of its lines again."""
-        backend = backend_of(self.client)
-        return await self._open_stocktakes.read(backend, self.stock.copy.cluster, number, timeout)
-
     def item(self, sku: str) -> Item:
-        """Return an item, or a substitute if it has been deleted."""
-        return self.stock.copy.items.get(sku) or Item(sku)
+        return item_or_substitute(self.stock, sku)
 
     def name_of(self, sku: str) -> str:
-        """Return an item's name with its SKU, because variants often share a name."""
-        name = self.item(sku).name
-        return f"{name} ({sku})" if name else sku
-
-    def some_of(self, names: Sequence[str], count: int, separator: str = ", ") -> str:
-        """Join the first `count` names, and say how many are left out."""
-        _ = self.language
-        shown = separator.join(names[:count])
-        if len(names) <= count:
-            return shown
-        rest = _("and {count} more", count=_.number(len(names) - count))
-        return f"{shown} {rest}"
-
-    def is_oversold(self, sku: str, location: str) -> bool:
-        """Return whether units of a level are removed or sold, but not in the books."""
-        return self.stock.copy.level(sku, location).shortfall > 0
-
-    def has_oversold_goods(self) -> bool:
-        return self.stock.copy.has_oversold_goods(self.location)
+        return name_of(self.stock, sku)
 
     # --- links --------------------------------------------------------------------------------
 
@@ -375,10 +243,10 @@ class Visit:
 
     def asset(self, name: str) -> str:
         """Return a static file's URL, which changes with it so that caches cannot mix releases."""
-        return self.plain_url(f"/ui/{name}", v=_checksum_of(name))
+        return self.plain_url(f"/ui/{name}", v=checksum_of(name))
 
     def is_page(self, path: str) -> bool:
-        return any(route.method == "GET" and route.path == path for route in self._routes)
+        return any(route.method == "GET" and route.path == path for route in self.shared.routes)
 
     def address(self, /, **changes: object) -> str:
         """Return the path and query of this page without the path prefix, as a value for `back`."""
@@ -401,7 +269,7 @@ class Visit:
 
     def sections(self) -> list[tuple[Section, str]]:
         """Return the entries of the navigation bar, with URLs that show the workplace again."""
-        first = {r.section: r for r in reversed(self._routes) if r.method == "GET"}
+        first = {r.section: r for r in reversed(self.shared.routes) if r.method == "GET"}
         return [
             (section, self.url(first[section].path, location=self.workplace or self.location))
             for section in get_args(Section)
@@ -448,7 +316,7 @@ class Visit:
             self.questioned = error.text if isinstance(error, QuantityQuestioned) else ""
             return
         key = self.form.get("key")
-        error = self._keys.checked(key, error)
+        error = self.shared.keys.checked(key, error)
         if isinstance(error, RequestError):
             _ = self.language
             texts = {
@@ -461,7 +329,7 @@ class Visit:
             self._problem, self._status = self.explain(error), status_of(error)
         if isinstance(error, errors.OutcomeUnknown):
             # Record the form's key here, because a scan is sent under a different, derived key.
-            self._keys.may_be_applied(key)
+            self.shared.keys.may_be_applied(key)
         if self.is_temporary() and self._lacks_time():
             self._date_form()
 
@@ -501,8 +369,14 @@ class Visit:
             self.version = ""
         common = {"visit": self, "_": self.language, "number": self.language.number}
         view = template.rpartition("/")[2]
-        values = {**common, "view": view, "problem": self._problem, **values}
-        html = _TEMPLATES.get_template(f"{template}.html").render(values)
+        values = {
+            **common,
+            "view": view,
+            "problem": self._problem,
+            **self.template_values,
+            **values,
+        }
+        html = render_template(template, values)
         tag = {"ETag": self.version} if self.version else {}
         return HTMLResponse(html, status or self._status, _HEADERS | tag)
 
@@ -535,90 +409,8 @@ class Visit:
         )
 
     def explain(self, error: errors.DistinvError) -> str:
-        """Return the message for an error, translated if the error is a common one."""
-        _ = self.language
-        match error:
-            case errors.InsufficientStock() | errors.CountBelowCommitted():
-                return self._explain_shortages(error)
-            case errors.OutcomeUnknown():
-                return _(
-                    "The servers did not respond. Send the form again; it will be booked only once."
-                )
-            case errors.Unavailable():
-                return _("The servers cannot be reached. Try again in a moment.")
-            case errors.IdempotencyKeyReused() if is_of_other_credential(error):
-                return _("This form was already booked under another sign-in.")
-            case errors.IdempotencyKeyReused():
-                return _("This form was already booked with other values. Check the history.")
-            case errors.ItemDiscontinued():
-                return _("This item is discontinued.")
-            case errors.UnknownItem():
-                return _("There is no such item.")
-            case errors.UnknownLocation(reason=None):
-                return _("There is no such location.")
-            case errors.UnknownCount():
-                return _("There is no such stocktake.")
-            case errors.QuantityExceeded():
-                left = [
-                    f"{self.name_of(each.sku)}: {_.number(each.available, self.item(each.sku))}"
-                    for each in error.shortages
-                ]
-                if reason_of(error)[0] is Reason.TOO_FEW_IN_TRANSIT:
-                    text = _("Not booked. Still in transit: {items}.", items="; ".join(left))
-                    if self.route.section == "scan":
-                        return text + " " + _("Book further goods as a move.")
-                    return text + " " + _("The rest has arrived, come back or been lost.")
-                return _("Not booked. Left to return: {items}.", items="; ".join(left) or 0)
-            case errors.AlreadyExists() if reason_of(error)[0] is Reason.ALREADY_REVERSED:
-                return _("This booking has already been undone or returned in full.")
-            case errors.AlreadyExists():
-                return _("This stocktake is closed.")
-            case errors.StaleVersion() if reason_of(error)[0] is Reason.UNIT_CHANGED_SINCE:
-                return _.irreversible_unit_change()
-            case errors.Rejected(reason="kit_is_fixed"):
-                cause = _("Not saved: this kit’s parts have moved, and orders may contain them.")
-                advice = _("For new contents, create a new item.")
-                return f"{cause} {advice}"
-            case errors.Rejected(reason="count_uncertain"):
-                return _("Nothing was booked. Answer the questions in the review, or count again.")
-            case errors.Rejected(reason=str(reason)) if reason.startswith("history_"):
-                return _("Not booked: the stock cannot be computed from the history. Count again.")
-        translated = _.translate(text_of(error))
-        if translated != str(error):
-            return translated
-        return describe_error(_, error, self.claims)
-
-    def _explain_shortages(self, error: ShortageError) -> str:
-        _ = self.language
-        obstacles = obstacles_of(error)
-        skus = "; ".join(self._describe(short, obstacles.get(short)) for short in error.shortages)
-        if reason_of(error)[0] is Reason.NEEDED_BY_BACKORDERS:
-            text = _("Not booked: backorders are waiting for {skus}.", skus=skus)
-        elif len(obstacles) == len(error.shortages) and obstacles:
-            text = _("Not booked: open orders prevent lowering the stock of {skus}.", skus=skus)
-        else:
-            text = _("Not booked: not enough stock of {skus}.", skus=skus)
-        if any(self.is_oversold(short.sku, short.location) for short in error.shortages):
-            hint = _("Some of them are removed or sold, but not in the books. See the item's page.")
-            return f"{text} {hint}"
-        return text
-
-    def _describe(self, shortage: Shortage, obstacle: Obstacle | None) -> str:
-        _, item = self.language, self.stock.copy.items.get(shortage.sku)
-        name = f"{shortage.sku} · {item.name}" if item and item.name else shortage.sku
-        if obstacle is not None:
-            return _(
-                "{name} ({target} would remain, but orders need {ordered})",
-                name=name,
-                target=_.number(obstacle.target, item),
-                ordered=_.number(obstacle.ordered, item),
-            )
-        return _(
-            "{name} ({requested} needed, {available} available)",
-            name=name,
-            requested=_.number(shortage.requested, item),
-            available=_.number(shortage.available, item),
-        )
+        is_scanning = self.route.section == "scan"
+        return Explainer(self.language, self.stock, self.claims, is_scanning).explain(error)
 
 
 def with_query(path: str, query: Mapping[str, object]) -> str:

@@ -15,6 +15,7 @@ from distinv.inventory.protocol.gtins import gtin_of
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import Item
 from distinv.web.page.frame.language import LANGUAGES, FormError
+from distinv.web.page.frame.typed_quantities import typed_quantity
 from distinv.web.page.frame.visit import PageRoute, Visit
 from distinv.web.page.goods.draft import CODE_CHARS_MAX
 from distinv.web.page.goods.kits import in_parts, kits_with
@@ -76,7 +77,7 @@ async def _pack_of(visit: Visit, item: Item) -> Item:
     """Return the item that stands for the form's quantity of `item`. It may not exist yet."""
     _ = visit.language
     copy = visit.stock.copy
-    quantity = visit.quantity(visit.form.get("quantity") or "0", item)
+    quantity = typed_quantity(visit, visit.form.get("quantity") or "0", item)
     if not quantity:
         raise FormError(_("Enter a quantity above 0."))
     if quantity == 1 and not item.scale:

@@ -13,6 +13,7 @@ from distinv.api.history.reversals import read_reversals
 from distinv.client.client import InventoryClient
 from distinv.files.booking.documents.records import record_named
 from distinv.model import TRANSIT, Incoming, Item, LedgerEntry, Line, Receipt
+from distinv.web.page.frame.visit import Visit
 from distinv.web.page.goods.booked_rows import SIDE_EFFECTS, BookedRow, read_rows
 
 _PAGE_ROWS = 250
@@ -90,6 +91,18 @@ class Booking:
         return bool(self.entries) and all(
             entry.kind in SALE_ENTRY_KINDS for entry in self.entries or ()
         )
+
+    def may_be_undone_by(self, visit: Visit) -> bool:
+        """Return whether there is anything to undo, and the visitor's credential allows it."""
+        if self.is_undone or self.entries == []:
+            return False
+        rights = ("count", "sell") if self.is_sale else ("count",)
+        return any(visit.may(right, self.locations) for right in rights)
+
+
+def show_notice(visit: Visit, booking: Booking | None) -> None:
+    """Choose the command that the "Booked" notice describes, whichever view is rendered."""
+    visit.template_values["noticed_booking"] = booking
 
 
 async def read_booking(client: InventoryClient, seq: int, *, is_undone: bool = False) -> Booking:

@@ -241,6 +241,6 @@ class Delivery:
             "Someone who may book at {source} and {location} must move the rest: {goods}.",
             source=self.source,
             location=self.location,
-            goods=visit.some_of(goods, _LEFT_OUT_NAMED),
+            goods=_.some_of(goods, _LEFT_OUT_NAMED),
         )
         return f"{cause} {advice}"[: LIMITS.note_chars]

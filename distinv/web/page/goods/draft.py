@@ -14,6 +14,7 @@ from attrs import define, field
 
 from distinv.model import Item
 from distinv.web.page.frame.language import FormError, QuantityQuestioned
+from distinv.web.page.frame.typed_quantities import typed_quantity
 from distinv.web.page.frame.visit import Visit
 
 LINES_MAX = 500
@@ -190,7 +191,7 @@ class Draft:
         if not line.text and item.scale:
             return CheckedLine(line, item, 0, _("Enter the quantity in {unit}.", unit=item.unit))
         try:
-            quantity = self._visit.quantity(line.text or "0", item, line.confirmed)
+            quantity = typed_quantity(self._visit, line.text or "0", item, line.confirmed)
         except FormError as error:
             return CheckedLine(line, item, 0, str(error), isinstance(error, QuantityQuestioned))
         if not quantity:

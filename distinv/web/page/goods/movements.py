@@ -56,7 +56,8 @@ async def newest_rows(
     visit: Visit, entries: Sequence[LedgerEntry], incomplete: Collection[int]
 ) -> list[ItemPageRow]:
     """Like `read_rows`, but with items, and both the entries and the rows are newest first."""
-    rows = await read_rows(backend_of(visit.client), entries[::-1], incomplete, visit.stocktakes)
+    cache = visit.shared.stocktakes
+    rows = await read_rows(backend_of(visit.client), entries[::-1], incomplete, cache)
     return await with_items(visit, await with_reversals(visit, rows[::-1]))
 
 

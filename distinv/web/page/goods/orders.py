@@ -19,8 +19,9 @@ from distinv.web.page.frame.listing import (
     read_all,
     read_screen,
 )
+from distinv.web.page.frame.rendering import macros
 from distinv.web.page.frame.search import filtered
-from distinv.web.page.frame.visit import READ_TIMEOUT_S, PageRoute, Visit, macros
+from distinv.web.page.frame.visit import READ_TIMEOUT_S, PageRoute, Visit
 from distinv.web.page.goods import header, queued
 from distinv.web.page.goods.migrations.claims import check_not_claim
 
@@ -337,7 +338,8 @@ def _oversold_locations(visit: Visit, lines: list[OrderLine]) -> list[str]:
     """Return the locations at which the order's goods are sold, but not in the books."""
     locations = set()
     for line in lines:
-        if line.is_short or (line.missing and visit.is_oversold(line.item.sku, line.location)):
+        level = visit.stock.copy.level(line.item.sku, line.location)
+        if line.is_short or (line.missing and level.shortfall > 0):
             locations.add(line.location)
     return sorted(locations)
 

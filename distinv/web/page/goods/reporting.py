@@ -109,7 +109,7 @@ class Submission:
         """Ask for the goods, unless a later count shows that they have already moved."""
         if not movement.servers_may_ignore_a_count():
             return await self._command(time, happened=False)
-        async with self._visit.counting_lock:
+        async with self._visit.shared.counting_lock:
             if not await movement.has_later_count():
                 return await self._command(time, happened=False)
         # The count includes the movement, so asking for the goods would move them twice.
@@ -132,7 +132,8 @@ class Submission:
         if queued.grace_left(visit, time) <= timedelta(0):
             # At this age, omitting `happened` only makes the servers check the stock.
             return await self._command(time, happened=False)
-        async with visit.counting_lock:  # After an outage, all phones send their queues at once.
+        # After an outage, all phones send their queues at once.
+        async with visit.shared.counting_lock:
             shortages = await _shortages_of(visit, self._move, time)
             if shortages and not await is_stored(visit.client, self._key):
                 raise InsufficientStock("The source lacks the goods.", shortages=shortages)
@@ -175,7 +176,7 @@ def offer(visit: Visit, shortages: Sequence[Shortage], question: str) -> None:
             )
     visit.offer = question
     if reserved:
-        goods = visit.some_of(reserved, _RESERVED_SHOWN)
+        goods = _.some_of(reserved, _RESERVED_SHOWN)
         warning = _("Orders may then lack the units that are reserved there: {goods}.", goods=goods)
         visit.offer = f"{question} {warning}"
 

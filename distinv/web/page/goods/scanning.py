@@ -12,10 +12,11 @@ from distinv.errors import DistinvError, IdempotencyKeyReused
 from distinv.inventory.protocol.kits import whole_kits
 from distinv.model import TRANSIT, LedgerEntry, Receipt
 from distinv.web.page.frame.language import FormError
+from distinv.web.page.frame.typed_quantities import code_in
 from distinv.web.page.frame.typed_times import FIELD_CHARS
 from distinv.web.page.frame.visit import PageRoute, Visit, new_key, with_query
 from distinv.web.page.goods import header, queued
-from distinv.web.page.goods.booking import Booking, read_booking, with_record
+from distinv.web.page.goods.booking import Booking, read_booking, show_notice, with_record
 from distinv.web.page.goods.counted_deliveries import ANSWER_FIELD
 from distinv.web.page.goods.deliveries import Delivery
 from distinv.web.page.goods.draft import FIELDS_PER_LINE, LINES_MAX, Draft, line_of
@@ -240,7 +241,7 @@ class _Screen:
         """Show a booking whose response never arrived, and which the draft no longer matches."""
         visit = self._visit
         _ = visit.language
-        visit.booking = await with_booked_items(visit, await read_booking(visit.client, seq))
+        show_notice(visit, await with_booked_items(visit, await read_booking(visit.client, seq)))
         self.settings["key"] = new_key()
         return await self.render(
             422,
@@ -385,6 +386,7 @@ class _Screen:
             totals=totals,
             needed=in_parts(copy, totals),
             supply=self._supply,
+            code_in=partial(code_in, visit),
             has_discontinued=lambda skus: any(visit.item(sku).discontinued for sku in skus),
             choices=self._choices(),
             copy=copy,

@@ -13,8 +13,9 @@ from distinv.model import Cursor, LedgerEntry, Page
 from distinv.web.page.frame.entry_facts import happened_at, shown_note, shown_reference
 from distinv.web.page.frame.language import FormError
 from distinv.web.page.frame.listing import Fetch, FilteredRows, Row, read_all, read_screen
+from distinv.web.page.frame.rendering import macros
 from distinv.web.page.frame.search import filtered
-from distinv.web.page.frame.visit import READ_TIMEOUT_S, PageRoute, Visit, macros
+from distinv.web.page.frame.visit import READ_TIMEOUT_S, PageRoute, Visit
 from distinv.web.page.goods.booked_rows import SIDE_EFFECTS
 from distinv.web.page.goods.movements import EntryWithUnit, ItemPageRow, movements_of, newest_rows
 

@@ -24,6 +24,7 @@ from distinv.inventory.protocol.reasons import CORRECTION
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import Item
 from distinv.web.page.frame.language import FormError, QuantityQuestioned
+from distinv.web.page.frame.typed_quantities import typed_quantity
 from distinv.web.page.frame.visit import READ_TIMEOUT_S, PageRoute, Visit
 from distinv.web.page.goods.kits import kits_with
 from distinv.web.page.stock import deleting, part_fields
@@ -341,7 +342,7 @@ def _item_with(visit: Visit, item: Item, fields: Fields) -> Item:
 
 
 def _reorder_point(visit: Visit, item: Item, fields: Fields) -> int | None:
-    return visit.quantity(fields["reorder_point"], item) if fields["reorder_point"] else None
+    return typed_quantity(visit, fields["reorder_point"], item) if fields["reorder_point"] else None
 
 
 def _check_conflicts(visit: Visit, current: Fields, before: Fields, entered: Fields) -> None:
@@ -434,4 +435,4 @@ def _check_codes(visit: Visit, sku: str, codes: Sequence[str]) -> None:
         _("{code} already belongs to {name}.", code=code, name=visit.name_of(owner))
         for code, owner in owners.items()
     ]
-    raise _SharedCodes(visit.some_of(warnings, 5, " "), shared)
+    raise _SharedCodes(_.some_of(warnings, 5, " "), shared)

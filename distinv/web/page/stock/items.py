@@ -12,6 +12,7 @@ from distinv.files.booking.documents.records import outstanding_of
 from distinv.model import TRANSIT, Incoming, Item, LedgerEntry
 from distinv.web.page.counting import late_counts
 from distinv.web.page.frame.language import FormError
+from distinv.web.page.frame.typed_quantities import typed_quantity
 from distinv.web.page.frame.visit import READ_TIMEOUT_S, PageRoute, Visit, new_key
 from distinv.web.page.goods import header
 from distinv.web.page.goods.deliveries import Delivery
@@ -99,7 +100,7 @@ async def _book(visit: Visit) -> Response:
     item = visit.stock.get_item(visit.query.get("sku", ""))
     book = _count if visit.form.get("action") == "count" else _move
     try:
-        quantity = visit.quantity(visit.form.get("quantity", ""), item)
+        quantity = typed_quantity(visit, visit.form.get("quantity", ""), item)
         return await book(visit, item.sku, quantity, header.location(visit))
     except AnswerNeeded as error:
         return late_counts.ask(visit, error, lines={})
@@ -109,7 +110,7 @@ async def _book(visit: Visit) -> Response:
 
 
 async def _count(visit: Visit, sku: str, quantity: int, location: str) -> Response:
-    async with visit.counting_lock:
+    async with visit.shared.counting_lock:
         receipt = await visit.client.set_on_hand(
             sku,
             quantity,

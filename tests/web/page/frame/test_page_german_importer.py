@@ -16,7 +16,7 @@ from distinv.files.plain_texts import keeping_messages
 from distinv.files.reading.rows.import_rows import FILE_KINDS
 from distinv.inventory.protocol.rejections import Reason
 from distinv.web.page.frame.language import LANGUAGES
-from distinv.web.page.frame.visit import macros
+from distinv.web.page.frame.rendering import macros
 
 GERMAN = LANGUAGES["de"]
 PACKAGE = Path(distinv.__file__).parent
