@@ -97,13 +97,8 @@ def _key_for(visit: Visit, sku: str) -> str | None:
 
 async def _was_sent(visit: Visit, sku: str) -> bool:
     """Return whether the form has already been recorded."""
-    keys = [_key_for(visit, sku)]
-    if visit.form.get("total"):
-        keys.append(visit.form.get("key"))  # Release 2.0 may have sent the same queued total.
-    for key in filter(None, keys):
-        if await is_stored(visit.client, key):
-            return True
-    return False
+    key = _key_for(visit, sku)
+    return key is not None and await is_stored(visit.client, key)
 
 
 async def add(visit: Visit, number: int, sku: str, quantity: int, *, reason: str) -> int:

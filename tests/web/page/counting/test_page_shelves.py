@@ -175,13 +175,6 @@ async def test_part_that_is_too_costly_to_remove_points_to_count_again(shop, tab
     assert await counted(shop) == {"MUG": 3}
 
 
-async def test_total_that_release_2_0_has_sent_is_not_added_again(shop, tabs):
-    tab, _ = tabs
-    await shop.client.record_count(1, {"MUG": 4}, idempotency_key="page-1")
-    await send(tab, "scan", code="MUG", total="4", key="page-1", **queued_at(hours_ago(0)))
-    assert await counted(shop) == {"MUG": 4}
-
-
 async def test_scans_do_not_displace_the_latest_movements(shop, tabs):
     for _ in range(RECENT_ROWS):
         await shop.client.record_count(1, {"MUG": 1}, add=True)
