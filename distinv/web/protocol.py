@@ -1,7 +1,8 @@
-"""uvicorn's HTTP protocol, with five changes.
+"""uvicorn's HTTP protocol, with six changes.
 
 - The body of a request with an `Upgrade` header (such as `h2c`) is read instead of skipped.
 - The request line and the headers are limited in size and in time.
+- The response to an invalid request says what is wrong with it.
 - Trailers are dropped instead of being added to the headers.
 - A response's headers and body go out in one write, which halves the system calls and packets.
 - A shutdown ends event streams, which would otherwise never finish.
@@ -106,12 +107,14 @@ class HttpProtocol(HttpToolsProtocol):
                 # request again without it.
                 data = self._head_without_upgrade() + data[upgrade.args[0] :]
                 self.parser = httptools.HttpRequestParser(self)
-            except httptools.HttpParserError as error:
+            except httptools.HttpParserCallbackError:
                 if self._head_error is not None:
                     raise self._head_error from None
-                raise RequestError(
-                    400, "invalid_request", f"Invalid HTTP request: {error}."
-                ) from None
+                self.logger.exception("Cannot read an HTTP request.")
+                detail = "The server has failed to read the request. Its log has the reason."
+                raise RequestError(500, "error", detail) from None
+            except httptools.HttpParserError as error:
+                raise _invalid(str(error)) from None
 
     def _head_without_upgrade(self) -> bytes:
         method, version = self.parser.get_method(), self.parser.get_http_version().encode()
@@ -132,13 +135,32 @@ class HttpProtocol(HttpToolsProtocol):
             raise self._head_error
         if self.parser.should_upgrade():
             return
-        super().on_headers_complete()
+        try:
+            super().on_headers_complete()
+        except Exception:
+            self._head_error = self._fault_in_head()
+            raise
         self._stop_head_timer()
         self._unparsed_bytes, self._in_body = 0, True
         if self.expect_100_continue:
             # After an early rejection the body may never arrive, and the next request would be
             # mistaken for it.
             self._keep_alive, self.cycle.keep_alive = self.cycle.keep_alive, False
+
+    def _fault_in_head(self) -> RequestError | None:
+        """Return why uvicorn has rejected a request's head, or None if the head is valid."""
+        hosts = sum(name == b"host" for name, _value in self.headers)
+        if hosts > 1:
+            return _invalid("the Host header must not be repeated")
+        if hosts == 0 and self.parser.get_http_version() == "1.1":
+            return _invalid("HTTP/1.1 requires a Host header")
+        try:
+            path = httptools.parse_url(self.url).path
+        except httptools.HttpParserInvalidURLError:
+            return _invalid("the URL is malformed")
+        if not path:
+            return _invalid("the URL must have a path, such as /items")
+        return None
 
     def on_body(self, body: bytes) -> None:
         self._unparsed_bytes = 0
@@ -204,6 +226,10 @@ class OwnAccountProtocol(HttpProtocol):
     def on_message_begin(self) -> None:
         super().on_message_begin()
         cast(Scope, self.scope)[FROM_OTHER_ACCOUNT] = self._account is not Account.OWN
+
+
+def _invalid(reason: str) -> RequestError:
+    return RequestError(400, "invalid_request", f"Invalid HTTP request: {reason}.")
 
 
 def _head_too_large() -> RequestError:

@@ -137,3 +137,33 @@ async def test_connection_is_closed_if_headers_arrive_too_slowly(call, monkeypat
 async def test_http_connect_method_is_rejected(call):
     async with served(call.app) as port:
         assert statuses(await exchange(port, b"CONNECT localhost:1 HTTP/1.1\r\n\r\n")) == [501]
+
+
+async def test_rejection_of_an_invalid_head_says_what_is_wrong(call):
+    host = b" HTTP/1.1\r\nHost: localhost\r\n"
+    async with served(call.app) as port:
+        for head, reason in (
+            (b"GET /items HTTP/1.1\r\n", b"requires a Host header"),
+            (b"GET /items HTTP/1.1\r\n" + OFFER, b"requires a Host header"),
+            (GET + b"Host: localhost\r\n", b"Host header must not be repeated"),
+            (b"GET http://localhost:99999/items" + host, b"URL is malformed"),
+            (b"GET http://localhost" + host, b"URL must have a path"),
+            ("GET /items/Größe".encode() + host, b"Invalid char in url path"),
+        ):
+            received = await exchange(port, head + b"\r\n")
+            assert statuses(received) == [400]
+            assert reason in received
+        assert statuses(await exchange(port, b"GET /healthz HTTP/1.0\r\n\r\n")) == [200]
+
+
+@pytest.mark.parametrize("callback", ["on_header", "on_headers_complete"])
+async def test_bug_in_a_callback_of_the_parser_is_logged_as_a_server_error(
+    call, monkeypatch, caplog, callback
+):
+    def fail(*_arguments):
+        raise LookupError("a bug")
+
+    monkeypatch.setattr(protocol.HttpToolsProtocol, callback, fail)
+    async with served(call.app) as port:
+        assert statuses(await exchange(port, LAST)) == [500]
+    assert "LookupError: a bug" in caplog.text
