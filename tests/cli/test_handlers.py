@@ -17,7 +17,6 @@ from distinv.cli.main import make_parser
 
 INDIRECT = {
     "fulfill": "`fulfill` sends it through `execute`",
-    "set_thresholds": "`reorder-point`",
     "set_reorder_point": "`reorder-point` sends it through `execute`",
     "purchase": "`ship --reason sold`",
     "set_on_hand": "`import --kind set`",

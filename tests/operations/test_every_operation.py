@@ -49,8 +49,7 @@ from distinv.web import make_app
 from distinv.web.app import OPERATIONS
 from distinv.wire.versions import Since
 
-COMMANDS = [name for name in calls.BUILDERS if name not in ("execute", "set_thresholds")]
-"""`set_reorder_point` covers `set_thresholds`, which is another name for it."""
+COMMANDS = [name for name in calls.BUILDERS if name != "execute"]
 ROUTES = {each.name: each for each in OPERATIONS}
 ROUTES["set_reorder_point"] = ROUTES["set_thresholds"]  # HTTP keeps the older name.
 RARE_FORMS = [each for each, since in d.OPERATION_SINCE.items() if since >= Since.INCOMING]

@@ -24,7 +24,8 @@ _SEEDS = 40
 """Number of examples per command. tests/operations checks that they include every operation."""
 _EVERYDAY = ("purchase", "ship", "reserve", "commit", "fulfill", "release", "receive", "reverse")
 """The commands that lead the table of rights."""
-_CURRENT_NAMES = {"set_thresholds": "set_reorder_point"}
+_OPERATION_IDS = {"set_reorder_point": "set_thresholds"}
+"""The commands whose routes have another name."""
 
 
 def _tag(operation: type) -> int:
@@ -49,8 +50,8 @@ def _operations_of(command: str) -> list[type]:
 
 
 def _commands() -> list[str]:
-    """Return the names of the commands, by topic. `set_thresholds` stands for its alias too."""
-    return [name for name in calls.__all__ if name in COMMANDS and name != "set_reorder_point"]
+    """Return the names of the commands, by topic."""
+    return [name for name in calls.__all__ if name in COMMANDS]
 
 
 def _rights() -> Iterator[tuple[str, ...]]:
@@ -59,8 +60,8 @@ def _rights() -> Iterator[tuple[str, ...]]:
     for name in [*_EVERYDAY, *others]:
         oldest = _operations_of(name)[0]
         across = oldest.across.name.lower().replace("_", " ")
-        shown = _CURRENT_NAMES.get(name, name)
-        yield f"`{shown}`", f"`{oldest.right}`", routes.get(name, "none"), across
+        route = routes.get(_OPERATION_IDS.get(name, name), "none")
+        yield f"`{name}`", f"`{oldest.right}`", route, across
 
 
 def _tags() -> Iterator[tuple[str, ...]]:

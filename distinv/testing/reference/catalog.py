@@ -3,10 +3,9 @@
 import re
 from typing import Any
 
-from attrs import evolve
 
 from distinv.model import MAIN, TRANSIT
-from distinv.testing.reference.declarations import COMMANDS, Draw, command, query
+from distinv.testing.reference.declarations import Draw, command, query
 from distinv.testing.reference.rejections import Rejection, check_version, find
 from distinv.testing.reference.rows import Row, matching
 from distinv.testing.reference.state import DeletedKit, FormerUnit, ReorderTerms, State, Unit
@@ -133,8 +132,19 @@ def delete_location(state: State, name: str) -> None:
     del state.locations[name]
 
 
-@command(lambda draw, state: {"sku": draw.sku(), "reorder_point": draw.one(None, 0, 2, 5)})
-def set_thresholds(
+def _draw_reorder_point(draw: Draw, state: State) -> Row:
+    point = draw.one(None, None, 0, 2, 5, 12)
+    return {
+        "sku": draw.sku(),
+        "reorder_point": point,
+        "location": draw.one(None, draw.location()),
+        "up_to": None if point is None else draw.one(None, None, point, point + 4),
+        "multiple": draw.one(None, None, 1, 6),
+    }
+
+
+@command(_draw_reorder_point)
+def set_reorder_point(
     state: State,
     sku: str,
     reorder_point: int | None,
@@ -153,6 +163,7 @@ def set_thresholds(
             up_to = before.up_to if up_to is None else up_to
             state.reorder_terms[sku, location] = ReorderTerms(up_to, multiple or before.multiple)
     if location is None:
+        state.about["kind"] = "set_thresholds"
         _set_item_point(state, sku, reorder_point)
         return
     state.about["kind"] = "set_reorder_rule"
@@ -169,20 +180,6 @@ def _set_item_point(state: State, sku: str, reorder_point: int | None) -> None:
     else:
         state.reorder_points[sku] = reorder_point
     state.report("thresholds", state.threshold(sku))
-
-
-def _draw_reorder_point(draw: Draw, state: State) -> Row:
-    point = draw.one(None, None, 0, 2, 5, 12)
-    return {
-        "sku": draw.sku(),
-        "reorder_point": point,
-        "location": draw.one(None, draw.location()),
-        "up_to": None if point is None else draw.one(None, None, point, point + 4),
-        "multiple": draw.one(None, None, 1, 6),
-    }
-
-
-COMMANDS["set_reorder_point"] = evolve(COMMANDS["set_thresholds"], draw=_draw_reorder_point)
 
 
 def _has_stock(state: State, **filters: str) -> bool:

@@ -19,7 +19,7 @@ TOPICS = [
     ["set_on_hand", "purchase", "reverse", "reverse"],
     ["take_back", "take_back", "take_back", "reverse", "fulfill", "set_on_hand"],
     ["take_back", "take_back", "reverse", "put_item", "put_item"],
-    ["purchase", "reserve", "reserve", "backorder", "set_thresholds", "apply_count", "reverse"],
+    ["purchase", "reserve", "reserve", "backorder", "set_reorder_point", "apply_count", "reverse"],
     ["put_item", "put_item", "put_item", "delete_item", "reverse", "record_count"],
     ["expect", "dispatch", "receive", "close_incoming", "reverse", "reverse", "set_on_hand"],
     [

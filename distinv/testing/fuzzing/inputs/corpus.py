@@ -125,7 +125,7 @@ _INITIAL_STEPS: tuple[Operation, ...] = (
     ("put_item", {"sku": "apple", "attributes": {"colour": "red", "n": 3, "x": None}}),
     ("put_item", {"sku": "bolt", "unit": "kg", "scale": 3}),
     ("receive", {"lines": {"apple": 7, "bolt": 3}, "reference": "PO-1", "note": "first"}),
-    ("set_thresholds", {"sku": "apple", "reorder_point": 50}),
+    ("set_reorder_point", {"sku": "apple", "reorder_point": 50}),
     ("reserve", {"lines": {"apple": 2, "bolt": 1}, "ttl": 0.2, "reference": "cart-1"}),
     ("receive", {"lines": {"bolt": 1}}),
     ("reverse", {"seq": 7}),

@@ -35,7 +35,7 @@ def _one(name: str, /, **arguments: Any) -> list[Operation]:
 SETUP = (
     WorkloadCommand(_one("put_location", name="shelf")),
     *(WorkloadCommand(_one("put_item", sku=sku, name=sku.title())) for sku in SKUS),
-    WorkloadCommand(_one("set_thresholds", sku=SKUS[0], reorder_point=5)),
+    WorkloadCommand(_one("set_reorder_point", sku=SKUS[0], reorder_point=5)),
 )
 """Commands that create the catalog."""
 
