@@ -40,7 +40,7 @@ from distinv.testing.processes import ServerProcess, ServerProcesses
 from distinv.testing.server_process import ServerFailed, wait_until
 from distinv.wire.versions import NEWEST_PROTOCOL, OLDEST_ON_NETWORK
 
-RELEASE = "fa33fc67"
+RELEASE = "7562d13e"
 CALLERS = 64
 REPLAYS = 500
 """Orders to send again, from both the history and the load."""

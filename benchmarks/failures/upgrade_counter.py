@@ -1,4 +1,4 @@
-"""A shop's counter of any release from 2.0 on, which sells until its standard input ends.
+"""A shop's counter of any release from 3.0 on, which sells until its standard input ends.
 
 It sells one item through a till, and another through a client, one unit under each reference. The
 arguments are the counter's name, the cluster's name and the servers' addresses. It prints a line

@@ -1,14 +1,12 @@
 """List the reorder points alone. The public list also adds up every item's stock."""
 
 from collections.abc import AsyncIterator
-from contextlib import suppress
 from functools import partial
 from typing import Any
 
 from distinv.api import paging, query_builders
 from distinv.api.backend import Backend
 from distinv.api.query_builders import PreparedQuery
-from distinv.errors import VersionMismatch
 from distinv.inventory.protocol.queries import ReorderPointsQuery, ThresholdsQuery
 from distinv.inventory.protocol.query_results import LowStocks
 from distinv.model import TRANSIT, Page, Reorder
@@ -29,12 +27,11 @@ async def reorder_point_pages(backend: Backend) -> AsyncIterator[Page[tuple[str,
 
 async def reorder_pages(backend: Backend) -> AsyncIterator[Page[Reorder]]:
     """Yield the reorder points of whole items and of each location, with their terms."""
-    with suppress(VersionMismatch):  # Older servers have neither locations nor terms.
-        locations = await backend.query(query_builders.list_locations())
-        for name in None, *[each.name for each in locations if each.name != TRANSIT]:
-            listing = partial(query_builders.list_reorders, location=name)
-            async for page in paging.pages(backend, listing):
-                yield page
+    locations = await backend.query(query_builders.list_locations())
+    for name in None, *[each.name for each in locations if each.name != TRANSIT]:
+        listing = partial(query_builders.list_reorders, location=name)
+        async for page in paging.pages(backend, listing):
+            yield page
 
 
 def thresholds_after(cursor: Any) -> PreparedQuery[Page[tuple[str, int]]]:

@@ -59,8 +59,8 @@ class Request(BaseMessage, frozen=True, tag=52):
 
     The leader uses it to reject keys that have just been dropped.
     """
-    is_of_older_client: bool = False
-    """In a forwarded request, whether the client's protocol is older than 10. It is rejected."""
+    unused: bool = False
+    """No new field may take this position: release 3.0 rejects a request in which it is true."""
 
 
 class Reply(BaseMessage, frozen=True, tag=53):

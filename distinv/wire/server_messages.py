@@ -319,7 +319,7 @@ class BallotRejected(BaseMessage, frozen=True, tag=22):
 
 
 class LeaderGone(BaseMessage, frozen=True, tag=90):
-    """Releases 2.0 and 3.0 report a leader's closed port with this message. It is ignored."""
+    """Release 3.0 reports a leader's closed port with this message. It is ignored."""
 
     ballot: Ballot
 

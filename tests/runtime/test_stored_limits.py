@@ -67,7 +67,7 @@ async def test_restart_with_the_old_option_does_not_undo_a_limit_change(shared_l
 @on_both_logs
 async def test_upgrade_keeps_the_limits(shared_log):
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(startup, "make_endpoint", partial(startup.make_endpoint, speaks=(10, 10)))
+        patch.setattr(startup, "make_endpoint", partial(startup.make_endpoint, speaks=(11, 11)))
         async with shop(shared_log, keys_kept_us=LONG) as (cluster, client):
             patch.undo()
             await restart(cluster, cluster.servers[1:], keys_kept_us=LONG)

@@ -8,14 +8,12 @@ from typing import Any, TypedDict
 import msgspec
 
 from distinv.api.arguments import check_keywords, id_of
-from distinv.api.values import UNKNOWN_QUERY, UPGRADE_SERVERS, class_of
-from distinv.errors import InvalidRequest, VersionMismatch
+from distinv.api.values import class_of
+from distinv.errors import InvalidRequest
 from distinv.inventory.protocol import queries, query_results
 from distinv.inventory.protocol.rejections import with_reason
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import Cursor, Page, Read
-
-_QUERIES_OF_PROTOCOL_11 = queries.IncomingQuery, queries.ReordersQuery
 
 
 class ReadOptions(TypedDict, total=False):
@@ -62,12 +60,10 @@ class PreparedQuery[T_co](msgspec.Struct, frozen=True):
     def value(self, answer: bytes) -> T_co:
         """Decode the response.
 
-        If the query failed, raises NotFound, InvalidRequest or VersionMismatch, without a seq.
+        If the query failed, raises NotFound or InvalidRequest, without a seq.
         """
         decoded = query_results.decode_query_result(answer)
         if isinstance(decoded, query_results.Failure):
-            if decoded.message == UNKNOWN_QUERY and isinstance(self.query, _QUERIES_OF_PROTOCOL_11):
-                raise VersionMismatch(UPGRADE_SERVERS)
             # In a variable, the error would form a cycle that keeps a dropped store open.
             kind = class_of(decoded.code)
             raise with_reason(kind(decoded.message), decoded.reason, decoded.values)

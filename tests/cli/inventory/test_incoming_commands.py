@@ -6,7 +6,7 @@ import pytest
 from support.cli.command_line import stocked
 
 from distinv.cli.problems import _own_templates
-from distinv.inventory.protocol.rejections import FIRST_REASON_OF_PROTOCOL_11, Reason
+from distinv.inventory.protocol.rejections import Reason
 
 
 def rows_of(ran):
@@ -79,5 +79,5 @@ def test_due_must_be_a_date(distinv):
 
 def test_rejections_name_options_instead_of_python_arguments():
     templates = _own_templates()
-    texts = [templates[each.template] for each in Reason if each >= FIRST_REASON_OF_PROTOCOL_11]
+    texts = [templates[each.template] for each in Reason if each >= Reason.NO_INCOMING]
     assert [text for text in texts if re.search(r"=True|\w_\w|`\w+`", text)] == []

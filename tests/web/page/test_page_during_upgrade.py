@@ -1,4 +1,4 @@
-"""The page of this release, while the servers still run the protocol of 2.0."""
+"""The page of this release, while the servers still run the protocol of 3.0."""
 
 from functools import partial
 
@@ -12,7 +12,7 @@ from distinv.testing import MemoryCluster, jumping_clock
 
 pytestmark = [pytest.mark.anyio, pytest.mark.slow]
 
-RELEASE_2_0 = (9, 10)
+RELEASE_3_0 = (10, 11)
 
 
 @pytest.fixture
@@ -22,7 +22,7 @@ def anyio_backend():
 
 @pytest.fixture
 async def client(monkeypatch):
-    older = partial(startup.make_endpoint, speaks=RELEASE_2_0)
+    older = partial(startup.make_endpoint, speaks=RELEASE_3_0)
     monkeypatch.setattr(startup, "make_endpoint", older)
     async with MemoryCluster(1) as cluster, cluster.client() as opened:
         await opened.put_item("MUG")
@@ -61,14 +61,3 @@ async def test_one_less_removes_a_line_with_its_last_unit(client, tab):
     await send(tab, "scan", code="MUG")
     assert "Line removed" in await send(tab, "take-back")
     assert not (await client.get_count(1)).lines
-
-
-async def test_item_form_passes_on_the_earlier_rule_for_kits(client, tab):
-    await client.put_item("CUP")
-    await client.put_item("SET", components={"MUG": 2})
-    await client.purchase({"SET": 1})
-    await anyio.sleep(1)  # This is virtual time.
-    await tab.open("/ui/edit-item?sku=SET")
-    refused = await send(tab, "item", **{"part.0": "CUP"})
-    assert "Only their quantities can change." in refused
-    assert "typing error" not in refused

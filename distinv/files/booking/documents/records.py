@@ -14,7 +14,7 @@ from distinv.api.history.latest import latest_entries
 from distinv.api.history.reading import read_command
 from distinv.api.many_lists import rows_of_each
 from distinv.api.query_builders import ReadOptions
-from distinv.errors import InvalidRequest, UnknownIncoming, VersionMismatch
+from distinv.errors import InvalidRequest, UnknownIncoming
 from distinv.files.booking.documents.rules import RECENT_US
 from distinv.files.booking.history.booked_rows import entries_of, rows_in
 from distinv.files.booking.history.marks import UNNUMBERED
@@ -29,10 +29,9 @@ _FEW_ITEMS = 20
 
 
 async def has_records(backend: Backend) -> bool:
-    if not backend.is_partitioned:
-        with suppress(VersionMismatch):  # Older servers have none.
-            return bool(await backend.query(query_builders.list_incoming(None, limit=1)))
-    return False
+    if backend.is_partitioned:
+        return False
+    return bool(await backend.query(query_builders.list_incoming(None, limit=1)))
 
 
 async def record_named(

@@ -3,7 +3,6 @@
 Saving changes only the rules that the visitor has changed, so a form can be sent twice.
 """
 
-from contextlib import suppress
 from typing import Any, NamedTuple
 
 from starlette.responses import Response
@@ -11,7 +10,7 @@ from starlette.responses import Response
 from distinv import calls
 from distinv.api.stock_copy import StockCopy
 from distinv.api.values import reorder_of
-from distinv.errors import DistinvError, VersionMismatch
+from distinv.errors import DistinvError
 from distinv.inventory.protocol.incoming import ALL_LOCATIONS, ReorderRow
 from distinv.model import Item, Reorder
 from distinv.web.page.frame.language import FormError
@@ -41,12 +40,8 @@ def routes() -> list[PageRoute]:
 
 async def _stored_rule(visit: Visit, sku: str, location: str) -> Reorder | None:
     """Return an item's rule for a location, or for `ALL_LOCATIONS`, with its suggestion."""
-    with suppress(VersionMismatch):  # The servers have not all been upgraded yet.
-        page = await visit.client.list_reorders(
-            sku, location or None, limit=1, timeout=READ_TIMEOUT_S
-        )
-        return next((rule for rule in page if rule.sku == sku), None)
-    return None
+    page = await visit.client.list_reorders(sku, location or None, limit=1, timeout=READ_TIMEOUT_S)
+    return next((rule for rule in page if rule.sku == sku), None)
 
 
 class ItemRules:

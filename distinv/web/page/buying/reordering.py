@@ -26,7 +26,6 @@ from distinv.errors import (
     InvalidRequest,
     Unavailable,
     UnknownLocation,
-    VersionMismatch,
 )
 from distinv.files.booking.history.backorders import waiting_orders
 from distinv.model import MAIN, TRANSIT, Item, Reorder, datetime_of
@@ -313,7 +312,7 @@ class ReorderingView:
 async def _demand(visit: Visit, sales: RecentSales) -> _Demand:
     copy = visit.stock.copy
     rules = {}
-    with suppress(UnknownLocation, VersionMismatch):
+    with suppress(UnknownLocation):
         # The only location has no name in the address, and may have rules nevertheless.
         if location := visit.location or ("" if visit.has_several_locations() else MAIN):
             rules = {rule.sku: rule async for rule in visit.client.iter_reorders("", location)}
@@ -333,7 +332,7 @@ async def _low_locations(visit: Visit) -> dict[str, list[str]]:
         return found
     names = visit.all_locations()
     listings = [partial(query_builders.list_reorders, "", name) for name in names]
-    with suppress(UnknownLocation, VersionMismatch):
+    with suppress(UnknownLocation):
         async for index, rule in rows_of_each(backend_of(visit.client), listings):
             if rule.suggested:
                 found.setdefault(rule.sku, []).append(names[index])

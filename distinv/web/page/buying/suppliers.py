@@ -1,13 +1,10 @@
 """An item's supplier: its attribute `supplier`, or else the supplier of its latest order."""
 
-from contextlib import suppress
 from operator import attrgetter
 
 from distinv.api import paging, query_builders
 from distinv.api.backend import backend_of
 from distinv.api.stock_copy import StockCopy
-from distinv.errors import VersionMismatch
-from distinv.inventory.protocol.incoming import IncomingRow
 from distinv.model import Item
 from distinv.web.page.frame.visit import Visit
 from distinv.web.page.stock.item_supplier import named_supplier
@@ -28,10 +25,8 @@ class Suppliers:
         version = visit.stock.copy, visit.stock.copy.ordered_at
         if version == self._version or visit.is_partitioned:
             return
-        orders: list[IncomingRow] = []
-        with suppress(VersionMismatch):  # The servers have not all been upgraded yet.
-            records = paging.rows(backend_of(visit.client), query_builders.incoming_rows)
-            orders = [row async for row in records]
+        records = paging.rows(backend_of(visit.client), query_builders.incoming_rows)
+        orders = [row async for row in records]
         latest: dict[str, str] = {}
         for order in sorted(orders, key=attrgetter("created_seq")):
             if supplier := order.supplier:

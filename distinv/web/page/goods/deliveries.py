@@ -19,7 +19,6 @@ from distinv.errors import (
     DistinvError,
     IdempotencyKeyReused,
     UnknownLocation,
-    VersionMismatch,
 )
 from distinv.files.booking.documents.records import outstanding_of, record_named
 from distinv.inventory.protocol.rules import LIMITS
@@ -82,8 +81,7 @@ class Delivery:
         client = self._visit.client
         if self._visit.is_partitioned:
             return
-        # Servers that are not upgraded yet have no records.
-        with suppress(VersionMismatch, UnknownLocation):
+        with suppress(UnknownLocation):
             if self.location:
                 listing = client.iter_incoming(location=self.location, timeout=timeout)
                 self.records = [record async for record in listing]

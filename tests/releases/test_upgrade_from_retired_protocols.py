@@ -1,4 +1,4 @@
-"""Real servers and clients of release 1.1, which no longer connect, and their stored data."""
+"""Real servers and clients of 1.1 and 2.0, which no longer connect, and their stored data."""
 
 import sys
 from contextlib import AsyncExitStack, closing
@@ -17,9 +17,12 @@ from distinv.runtime.snapshots import STORE_FILE
 from distinv.testing.log_services import is_installed, log_service
 from distinv.testing.processes import ServerProcess, ServerProcesses
 from distinv.wire.keyring import make_credential
-from distinv.wire.versions import OLDEST_ON_NETWORK
+from distinv.wire.versions import NEWEST_PROTOCOL, OLDEST_ON_NETWORK
 
 pytestmark = [pytest.mark.slow, pytest.mark.anyio]
+
+RETIRED = {9: LATER_RELEASES["1.1"], 10: RELEASES[10]}
+"""The last release with each protocol."""
 
 LAUNCHER = """
 import os, runpy, sys
@@ -68,13 +71,13 @@ def anyio_backend() -> str:
 
 
 @pytest.fixture
-def release_1_1(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return extract(LATER_RELEASES["1.1"], tmp_path_factory)
+def release_2_0(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return extract(RELEASES[10], tmp_path_factory)
 
 
 @pytest.fixture
-def release_2_0(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return extract(RELEASES[10], tmp_path_factory)
+def release_3_0(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return extract(RELEASES[11], tmp_path_factory)
 
 
 class Shop(ServerProcesses):
@@ -130,25 +133,34 @@ class Shop(ServerProcesses):
 
 
 @pytest.mark.parametrize("log", [None, "postgresql"])
-@pytest.mark.parametrize("has_2_0", [False, True], ids=["1.1", "2.0"])
+@pytest.mark.parametrize("has_next", [False, True], ids=["alone", "half-upgraded"])
 @pytest.mark.parametrize("has_key", [False, True], ids=["open", "credentials"])
-async def test_cluster_at_protocol_9_keeps_selling_after_all_servers_upgrade_at_once(
-    has_key: bool, has_2_0: bool, log: str | None, release_1_1: Path, release_2_0: Path, tmp_path
+@pytest.mark.parametrize("protocol", RETIRED)
+async def test_cluster_at_a_retired_protocol_keeps_selling_after_all_servers_upgrade_at_once(
+    protocol: int,
+    has_key: bool,
+    has_next: bool,
+    log: str | None,
+    release_3_0: Path,
+    tmp_path_factory,
+    tmp_path,
 ) -> None:
+    old_release = extract(RETIRED[protocol], tmp_path_factory)
+    next_release = extract(RELEASES[protocol + 1], tmp_path_factory)
     if log and not is_installed(log):
         pytest.skip(f"{log} is not installed")
     async with AsyncExitStack() as stack:
         url = (await stack.enter_async_context(log_service(log, nodes=1))).url if log else None
-        shop = Shop([release_1_1] * 3, tmp_path, key=new_key() if has_key else None, log=url)
+        shop = Shop([old_release] * 3, tmp_path, key=new_key() if has_key else None, log=url)
         await stack.enter_async_context(shop)
-        await shop.run(release_1_1, STOCKER)
-        if has_2_0:  # The remaining server of 1.1 keeps the cluster at protocol 9.
+        await shop.run(old_release, STOCKER)
+        if has_next:  # The remaining old server keeps the cluster at its protocol.
             for server in shop.servers[1:]:
-                await shop.restart(server, release_2_0)
-        seller = release_2_0 if has_2_0 else release_1_1
+                await shop.restart(server, next_release)
+        seller = next_release if has_next else old_release
         assert await shop.run(seller, SELLER, "1001", at=shop.servers[1]) == "9"
         await shop.stop()
-        assert shop.stored_protocols() == {9}
+        assert shop.stored_protocols() == {protocol}
 
         for server in shop.servers:
             shop.install(server.name, None)
@@ -160,7 +172,7 @@ async def test_cluster_at_protocol_9_keeps_selling_after_all_servers_upgrade_at_
             if has_key:
                 with pytest.raises(IdempotencyKeyReused):
                     await second.ship({"MUG": 1}, idempotency_key="1002")
-        assert await shop.run(release_2_0, SELLER, "1003") == "7"
+        assert await shop.run(release_3_0, SELLER, "1003") == "7"
         statuses = await shop.wait_converged()
         assert len(statuses) == 3
         assert len({status.state_digest for status in statuses}) == 1
@@ -168,25 +180,14 @@ async def test_cluster_at_protocol_9_keeps_selling_after_all_servers_upgrade_at_
         assert min(shop.stored_protocols()) >= OLDEST_ON_NETWORK
 
 
-async def test_client_of_1_1_gets_a_version_mismatch(release_1_1: Path, tmp_path: Path) -> None:
+async def test_client_of_2_0_gets_a_version_mismatch(release_2_0: Path, tmp_path: Path) -> None:
     async with Shop([None], tmp_path) as shop:
-        printed = await shop.run(release_1_1, SELLER, "refused")
+        printed = await shop.run(release_2_0, SELLER, "refused")
     assert printed.startswith("VersionMismatch")
-    assert "the peer supports protocol versions 10 to 11" in printed
+    assert f"the peer supports protocol versions 11 to {NEWEST_PROTOCOL}" in printed
 
 
-async def test_server_of_1_1_gives_a_version_mismatch(release_1_1: Path, tmp_path: Path) -> None:
-    async with Shop([release_1_1], tmp_path) as shop, shop.client(timeout=10) as client:
-        with pytest.raises(VersionMismatch, match=r"9, but this process supports versions 10 to"):
+async def test_server_of_2_0_gives_a_version_mismatch(release_2_0: Path, tmp_path: Path) -> None:
+    async with Shop([release_2_0], tmp_path) as shop, shop.client(timeout=10) as client:
+        with pytest.raises(VersionMismatch, match=r"10, but this process supports versions 11 to"):
             await client.put_item("MUG")
-
-
-async def test_client_of_1_1_books_nothing_through_a_follower_of_2_0(
-    release_1_1: Path, release_2_0: Path, tmp_path: Path
-) -> None:
-    async with Shop([None, release_2_0, release_2_0], tmp_path) as shop, shop.client() as client:
-        await shop.run(release_2_0, STOCKER)
-        await client.transfer_leadership("server-1")
-        printed = await shop.run(release_1_1, SELLER, "1001", at=shop["server-2"])
-        assert printed.startswith("VersionMismatch")
-        assert await client.available("MUG") == 10
