@@ -3,7 +3,6 @@
 import re
 from typing import Any
 
-
 from distinv.model import MAIN, TRANSIT
 from distinv.testing.reference.declarations import Draw, command, query
 from distinv.testing.reference.rejections import Rejection, check_version, find
