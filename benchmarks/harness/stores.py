@@ -22,7 +22,7 @@ from distinv._util.entropy import random_id
 from distinv.api.calls import Call
 from distinv.entry import NO_BALLOT, ClusterId, EntryKind, NodeId, Voter, VoterSet, make_entry
 from distinv.inventory.apply.machine import Applied, StateMachine
-from distinv.inventory.database import schema
+from distinv.inventory.database import declarations, schema
 from distinv.runtime.maintenance.new_cluster import first_records
 from distinv.runtime.snapshots import STORE_FILE
 from distinv.storage.api import StorageContext
@@ -118,7 +118,8 @@ def lasting_store_of(history: History) -> Path:
     No key expires within the calendar week in which the store was built.
     """
     week = date.today().strftime("%G-W%V")
-    path = history.path(f"distinv-{week}-{NEWEST_PROTOCOL}", [Path(schema.__file__)])
+    sources = [Path(declarations.__file__), Path(schema.__file__)]
+    path = history.path(f"distinv-{week}-{NEWEST_PROTOCOL}", sources)
     return _build(path, history, NEWEST_PROTOCOL)
 
 
