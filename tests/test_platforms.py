@@ -30,7 +30,7 @@ POSIX_ONLY = re.compile(
     r"os\.(?:O_CLOEXEC|O_DIRECTORY|O_NOFOLLOW|pread|pwrite|gete?uid|kill|f?chown|fchmod|fork)\b"
     r"|signal\.SIG(?!INT|TERM|_)\w+|fcntl\.flock|import fcntl|open_signal_receiver"
 )
-LINUX_TOOLS = ("testing/torture/", "testing/fuzzing/", "testing/log_services/")
+LINUX_TOOLS = ("testing/torture/", "testing/log_services/")
 GUARDED = {
     "transport/accounts.py": {"os.geteuid", "os.getuid"},
     "_util/disk/durable.py": {"import fcntl"},

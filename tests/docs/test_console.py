@@ -16,15 +16,15 @@ from documents import PAGES, ROOT
 
 from distinv.cli.main import make_parser
 from distinv.cli.options import CLUSTER_VARIABLE
-from distinv.testing.fuzzing import __main__ as fuzzing
 from distinv.testing.simulator.injected_bugs import CANARY, INJECTED_BUGS
 from distinv.testing.simulator.plan import draw_plan
 from distinv.testing.simulator.schedules import SCHEDULES
 from distinv.testing.simulator.simulation import simulate
+from fuzz.fuzzer import __main__ as fuzzing
 
 _CONSOLE = re.compile(r"^ *```console\n(?P<text>.*?)^ *```$", re.MULTILINE | re.DOTALL)
 _VARIABLE = re.compile(r"[A-Z_]+=")
-_FUZZING = ["python", "-m", "distinv.testing.fuzzing"]
+_FUZZING = ["python", "-m", "fuzz.fuzzer"]
 
 
 @frozen
@@ -117,7 +117,7 @@ def test_documented_seed_exposes_its_injected_bug(command: Command) -> None:
     [
         "distinv simulate --seed 1 --shrinks",
         ".venv/bin/distinv ships",
-        "python -m distinv.testing.fuzzing --datagrams 0",
+        "PYTHONPATH=tests python -m fuzz.fuzzer --datagrams 0",
     ],
 )
 def test_invalid_console_command_is_detected(typed: str, tmp_path: Path) -> None:

@@ -27,10 +27,6 @@ from distinv.inventory.database.check import problems
 from distinv.inventory.protocol import query_results
 from distinv.inventory.protocol.history import Effect
 from distinv.model import Change, Progress
-from distinv.testing.fuzzing.bounds import endpoint_tables
-from distinv.testing.fuzzing.registry import TARGETS
-from distinv.testing.fuzzing.targets.inbox import Insider
-from distinv.testing.fuzzing.targets.snapshots import forged, head_of, opened, sample_store
 from distinv.testing.virtual_hosts import Server
 from distinv.testing.virtual_network import VirtualNetwork
 from distinv.wire.batch import ClusterSettings, encode_batch
@@ -54,6 +50,10 @@ from distinv.wire.messages import (
     SnapshotPull,
 )
 from distinv.wire.shared_limits import Limit
+from fuzz.fuzzer.bounds import endpoint_tables
+from fuzz.fuzzer.registry import TARGETS
+from fuzz.fuzzer.targets.inbox import Insider
+from fuzz.fuzzer.targets.snapshots import forged, head_of, opened, sample_store
 
 LEADER, FOLLOWER, BLANK = 4, 1, 3
 """Seeds that give the victim each of these roles (see `inbox._ROLES`)."""

@@ -20,15 +20,15 @@ from distinv.entry import HASH_BYTES, Ballot, Entry
 from distinv.errors import ConfigError
 from distinv.inventory.protocol.commands import Operation
 from distinv.inventory.protocol.queries import Query
-from distinv.testing.fuzzing import __main__ as command
-from distinv.testing.fuzzing import campaign
-from distinv.testing.fuzzing.inputs.corpus import captured, sample_queries, work
-from distinv.testing.fuzzing.registry import TARGETS, chosen
-from distinv.testing.fuzzing.target import Fuzz
-from distinv.testing.fuzzing.targets import files, inbox
-from distinv.testing.fuzzing.targets.inbox import Outsider
 from distinv.wire.codec import decode_untrusted, encode
 from distinv.wire.messages import Message, ReadIndexReply
+from fuzz.fuzzer import __main__ as command
+from fuzz.fuzzer import campaign
+from fuzz.fuzzer.inputs.corpus import captured, sample_queries, work
+from fuzz.fuzzer.registry import TARGETS, chosen
+from fuzz.fuzzer.target import Fuzz
+from fuzz.fuzzer.targets import files, inbox
+from fuzz.fuzzer.targets.inbox import Outsider
 
 LITTLE = settings(
     database=None,

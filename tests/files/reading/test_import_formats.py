@@ -11,7 +11,7 @@ import pytest
 from support.files.reports import report_of
 
 from distinv import AnswerNeeded, InventoryStore, Layout
-from distinv.testing.fuzzing.inputs.workbooks import packed
+from fuzz.fuzzer.inputs.workbooks import packed
 
 pytestmark = pytest.mark.usefixtures("current_files")
 

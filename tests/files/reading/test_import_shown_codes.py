@@ -9,7 +9,7 @@ from support.files.reports import report_of
 
 from distinv import InventoryStore
 from distinv.files.formats import workbook
-from distinv.testing.fuzzing.inputs import workbooks
+from fuzz.fuzzer.inputs import workbooks
 
 TABLE = {(0, 0): "on_hand", (0, 1): "sku", (1, 0): "3", (1, 1): "CODE"}
 CODE = "CODE".encode("utf-16-le")

@@ -19,7 +19,7 @@ from distinv.runtime.maintenance.restore import restore
 from distinv.runtime.maintenance.salvage import salvage
 from distinv.runtime.maintenance.verification import verify
 from distinv.runtime.snapshots import STORE_FILE
-from distinv.testing.fuzzing.targets.snapshots import sample_store
+from fuzz.fuzzer.targets.snapshots import sample_store
 
 pytestmark = pytest.mark.slow
 

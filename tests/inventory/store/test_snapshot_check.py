@@ -20,8 +20,8 @@ from distinv.runtime.maintenance.backup import back_up
 from distinv.runtime.maintenance.restore import restore
 from distinv.runtime.maintenance.verification import verify
 from distinv.runtime.snapshots import STORE_FILE
-from distinv.testing.fuzzing.targets.snapshots import forged, head_of, opened, sample_store
 from distinv.wire.versions import NEWEST_PROTOCOL
+from fuzz.fuzzer.targets.snapshots import forged, head_of, opened, sample_store
 
 MALFORMED = "database disk image is malformed"
 

@@ -11,9 +11,9 @@ from distinv.entry import Ballot, EntryKind, NodeId, make_entry
 from distinv.inventory.apply.machine import StateMachine
 from distinv.model import Change, Progress
 from distinv.server.clients.watchers import Watchers
-from distinv.testing.fuzzing.targets.snapshots import head_of, sample_store
 from distinv.wire.batch import LogCommand, OpenCommand, SessionCommand, encode_batch, session_id
 from distinv.wire.messages import Query
+from fuzz.fuzzer.targets.snapshots import head_of, sample_store
 
 ANN, BEN = NodeId(1), NodeId(2)
 TIMING, LIMITS = config.Timing(), config.Limits()

@@ -11,7 +11,7 @@ from random import Random
 
 from attrs import Factory, frozen
 
-from distinv.testing.fuzzing.inputs.mutation import Mutator
+from fuzz.fuzzer.inputs.mutation import Mutator
 
 
 class Fuzz(ABC):

@@ -13,8 +13,8 @@ from pathlib import Path
 from attrs import define, field, frozen
 
 from distinv.errors import ConfigError
-from distinv.testing.fuzzing.registry import TARGETS, chosen
-from distinv.testing.fuzzing.target import Fuzz, Target
+from fuzz.fuzzer.registry import TARGETS, chosen
+from fuzz.fuzzer.target import Fuzz, Target
 
 SLOW_US = 3_000_000
 """CPU time limit for a single input, including the turns that it triggers."""
@@ -76,7 +76,7 @@ class Failure:
     @property
     def rerun_command(self) -> str:
         return (
-            f"python -m distinv.testing.fuzzing --target {self.target} --seed {self.seed}"
+            f"PYTHONPATH=tests python -m fuzz.fuzzer --target {self.target} --seed {self.seed}"
             f" --datagrams {self.number}"
         )
 
@@ -244,7 +244,7 @@ def _print_failure(failure: Failure, directory: Path, as_json: bool) -> None:
     if not as_json:
         print(f"{failure.target}, seed {failure.seed}, input {failure.number}: {failure.problem}")
         print(f"  rerun: {failure.rerun_command}")
-        print(f"  or:    python -m distinv.testing.fuzzing --replay {path}", flush=True)
+        print(f"  or:    PYTHONPATH=tests python -m fuzz.fuzzer --replay {path}", flush=True)
 
 
 def _print_json(total: Report, grown: int, seconds: float, next_seed: int) -> None:

@@ -1,4 +1,4 @@
-"""Command line of the fuzzer, `python -m distinv.testing.fuzzing` (docs/extend/contributing.md)."""
+"""Command line of the fuzzer; see "Fuzzing" in docs/extend/contributing.md."""
 
 import argparse
 import sys
@@ -27,7 +27,7 @@ def _at_least(least: int) -> Callable[[str], int]:
 
 def make_parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(
-        prog="python -m distinv.testing.fuzzing",
+        prog="python -m fuzz.fuzzer",
         description="Fuzz every part of distinv that handles untrusted input.",
     )
     parser.add_argument(
@@ -83,8 +83,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
             parser.error("--atheris requires a single target: pass --target NAME")
         return _guided(parser, options)
 
-    from distinv.testing.fuzzing import campaign
-    from distinv.testing.fuzzing.registry import TARGETS
+    from fuzz.fuzzer import campaign
+    from fuzz.fuzzer.registry import TARGETS
 
     if options.list:
         for target in TARGETS.values():
@@ -111,14 +111,14 @@ def _guided(parser: argparse.ArgumentParser, options: argparse.Namespace) -> int
     try:
         atheris = import_module("atheris")
     except ImportError:
-        install = "pip install --ignore-requires-python 'distinv[fuzz]'"
+        install = "pip install --ignore-requires-python -e '.[fuzz]'"
         print(f"atheris is not installed. With Python 3.14, run: {install}", file=sys.stderr)
         return 2
     for name in [name for name in sys.modules if name.split(".")[0] == "distinv"]:
         del sys.modules[name]
     with atheris.instrument_imports(include=["distinv"]):
         from distinv.errors import ConfigError
-        from distinv.testing.fuzzing import guided
+        from fuzz.fuzzer import guided
     try:
         return guided.run(atheris, options.target, options.datagrams, options.seed, options.out)
     except ConfigError as error:

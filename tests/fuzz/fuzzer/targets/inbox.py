@@ -18,13 +18,6 @@ from distinv.core.node import Node
 from distinv.credentials import make_claims
 from distinv.entry import ORIGIN, TERM_JUMP_MAX, Ballot, NodeId, Voter, VoterSet, encode_voters
 from distinv.errors import UpgradeNeeded
-from distinv.testing.fuzzing import bounds
-from distinv.testing.fuzzing.fixtures import Intruder, start_cluster, start_server, tight_network
-from distinv.testing.fuzzing.inputs.corpus import Corpus, captured
-from distinv.testing.fuzzing.inputs.generators import KINDS, MessageGenerator, Pool
-from distinv.testing.fuzzing.inputs.mutation import Mutator
-from distinv.testing.fuzzing.target import Fuzz, Target
-from distinv.testing.fuzzing.targets.snapshots import fabricated_snapshot
 from distinv.testing.virtual_hosts import Client, Server
 from distinv.testing.virtual_network import VirtualNetwork
 from distinv.wire.codec import encode
@@ -59,6 +52,13 @@ from distinv.wire.messages import (
     StatusRequest,
     WitnessQuery,
 )
+from fuzz.fuzzer import bounds
+from fuzz.fuzzer.fixtures import Intruder, start_cluster, start_server, tight_network
+from fuzz.fuzzer.inputs.corpus import Corpus, captured
+from fuzz.fuzzer.inputs.generators import KINDS, MessageGenerator, Pool
+from fuzz.fuzzer.inputs.mutation import Mutator
+from fuzz.fuzzer.target import Fuzz, Target
+from fuzz.fuzzer.targets.snapshots import fabricated_snapshot
 
 TURN_EVERY = 16
 """Number of datagrams that the victim receives per turn."""

@@ -43,19 +43,19 @@ from distinv.inventory.database.scrub import (
 )
 from distinv.inventory.database.snapshot import DIGEST_BYTES, Snapshot, verify_snapshot
 from distinv.inventory.protocol.outcomes import ReservationRow
-from distinv.testing.fuzzing.fixtures import tight
-from distinv.testing.fuzzing.inputs.corpus import (
+from distinv.testing.virtual_hosts import CLUSTER
+from distinv.testing.virtual_network import EPOCH_US
+from distinv.wire.batch import OpenCommand, SessionCommand, encode_batch, session_id
+from fuzz.fuzzer.fixtures import tight
+from fuzz.fuzzer.inputs.corpus import (
     is_premature,
     protocol_for,
     sample_queries,
     switch_to,
     work,
 )
-from distinv.testing.fuzzing.inputs.mutation import Mutator
-from distinv.testing.fuzzing.target import Fuzz, Target
-from distinv.testing.virtual_hosts import CLUSTER
-from distinv.testing.virtual_network import EPOCH_US
-from distinv.wire.batch import OpenCommand, SessionCommand, encode_batch, session_id
+from fuzz.fuzzer.inputs.mutation import Mutator
+from fuzz.fuzzer.target import Fuzz, Target
 
 FABRICATED_ENTRIES = 400
 """Length of the fabricated log, which is longer than any real log in a fuzzing run."""

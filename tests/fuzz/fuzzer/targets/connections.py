@@ -7,11 +7,11 @@ from typing import cast
 
 import anyio
 
-from distinv.testing.fuzzing.inputs.corpus import captured
-from distinv.testing.fuzzing.inputs.mutation import BYTES_MAX, Mutator
-from distinv.testing.fuzzing.target import Fuzz, Target
 from distinv.transport.api import Datagram
 from distinv.transport.tcp_connection import MAGIC, READ_BYTES, Connection, Shared, TcpStats
+from fuzz.fuzzer.inputs.corpus import captured
+from fuzz.fuzzer.inputs.mutation import BYTES_MAX, Mutator
+from fuzz.fuzzer.target import Fuzz, Target
 
 _HOST, _OWN_PORT = "10.0.0.2", 1
 _GREETING_BYTES = len(MAGIC) + 2

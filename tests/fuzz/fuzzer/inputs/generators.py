@@ -13,8 +13,8 @@ from typing import Any, Union, get_args, get_origin, get_type_hints
 from attrs import define, field
 
 from distinv.entry import NO_BALLOT, ORIGIN, Ballot, Entry, Position, make_entry
-from distinv.testing.fuzzing.inputs.mutation import EDGES
 from distinv.wire.messages import Message
+from fuzz.fuzzer.inputs.mutation import EDGES
 
 KINDS: tuple[type, ...] = get_args(Message)
 _NUMBERS = tuple(number for number in EDGES if 0 <= number < 2**63)

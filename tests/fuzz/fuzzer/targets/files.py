@@ -14,9 +14,9 @@ from typing import Any
 from distinv.api.json_values import plain
 from distinv.errors import InvalidRequest
 from distinv.store.inventory_store import InventoryStore
-from distinv.testing.fuzzing.inputs import workbooks
-from distinv.testing.fuzzing.inputs.mutation import BYTES_MAX, EDGES, Mutator
-from distinv.testing.fuzzing.target import Fuzz, Target
+from fuzz.fuzzer.inputs import workbooks
+from fuzz.fuzzer.inputs.mutation import BYTES_MAX, EDGES, Mutator
+from fuzz.fuzzer.target import Fuzz, Target
 
 CPU_SECONDS = 2
 MEMORY_BYTES = 512 << 20

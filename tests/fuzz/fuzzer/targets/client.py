@@ -6,17 +6,17 @@ from typing import Any
 from distinv.api import calls
 from distinv.entry import Ballot
 from distinv.errors import DistinvError
-from distinv.testing.fuzzing import bounds
-from distinv.testing.fuzzing.fixtures import Intruder, tight_network
-from distinv.testing.fuzzing.inputs.corpus import captured, sample_queries, work
-from distinv.testing.fuzzing.inputs.generators import KINDS, MessageGenerator, Pool
-from distinv.testing.fuzzing.inputs.mutation import Mutator
-from distinv.testing.fuzzing.target import Fuzz, Target
-from distinv.testing.fuzzing.targets.inbox import INBOX, TURN_EVERY
 from distinv.testing.virtual_hosts import Client
 from distinv.wire import messages
 from distinv.wire.codec import encode
 from distinv.wire.frame import encode_unordered
+from fuzz.fuzzer import bounds
+from fuzz.fuzzer.fixtures import Intruder, tight_network
+from fuzz.fuzzer.inputs.corpus import captured, sample_queries, work
+from fuzz.fuzzer.inputs.generators import KINDS, MessageGenerator, Pool
+from fuzz.fuzzer.inputs.mutation import Mutator
+from fuzz.fuzzer.target import Fuzz, Target
+from fuzz.fuzzer.targets.inbox import INBOX, TURN_EVERY
 
 _TO_CLIENTS = (
     messages.Reply,

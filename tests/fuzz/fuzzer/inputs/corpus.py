@@ -19,7 +19,6 @@ from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol.commands import decode_command_untrusted
 from distinv.inventory.protocol.queries import EntryKey, FormerUnitsQuery
 from distinv.model import Reservation
-from distinv.testing.fuzzing.fixtures import start_cluster, start_server, tight, tight_network
 from distinv.testing.reference.archiving import archive_call
 from distinv.testing.reference.model import Operation, ReferenceModel, build
 from distinv.testing.reference.operations import COMMANDS, QUERIES, Draw
@@ -40,6 +39,7 @@ from distinv.wire.seal import Seal
 from distinv.wire.shared_limits import encode_limits
 from distinv.wire.stream import StreamReader
 from distinv.wire.versions import NEWEST_PROTOCOL
+from fuzz.fuzzer.fixtures import start_cluster, start_server, tight, tight_network
 
 PER_KIND_MAX = 60
 """Maximum number of examples per message type, because a run sends thousands of heartbeats."""

@@ -23,16 +23,6 @@ from distinv.inventory.protocol.commands import (
     is_from_later_release,
 )
 from distinv.inventory.protocol.outcomes import decode_outcome
-from distinv.testing.fuzzing.fixtures import tight
-from distinv.testing.fuzzing.inputs.corpus import (
-    captured,
-    is_premature,
-    protocol_for,
-    switch_to,
-    voter_payloads,
-    work,
-)
-from distinv.testing.fuzzing.target import Decoding, Target
 from distinv.testing.virtual_network import EPOCH_US
 from distinv.wire.batch import (
     CloseSession,
@@ -46,6 +36,16 @@ from distinv.wire.batch import (
 )
 from distinv.wire.shared_limits import are_known
 from distinv.wire.versions import NEWEST_PROTOCOL
+from fuzz.fuzzer.fixtures import tight
+from fuzz.fuzzer.inputs.corpus import (
+    captured,
+    is_premature,
+    protocol_for,
+    switch_to,
+    voter_payloads,
+    work,
+)
+from fuzz.fuzzer.target import Decoding, Target
 
 FLUSH_EVERY = 500
 

@@ -28,15 +28,15 @@ from distinv.multicast.frames import (
 )
 from distinv.multicast.group import group
 from distinv.testing.conformance.multicast_harness import MulticastHarness
-from distinv.testing.fuzzing.fixtures import tight
-from distinv.testing.fuzzing.inputs.corpus import captured, captured_seal, sample_queries, work
-from distinv.testing.fuzzing.inputs.generators import KINDS, MessageGenerator, Pool
-from distinv.testing.fuzzing.target import Decoding, Fuzz, Target
 from distinv.wire import frame
 from distinv.wire.codec import decode_untrusted, encode
 from distinv.wire.keyring import ClientSeal, CredentialSeal, Keyring, make_box, make_credential
 from distinv.wire.seal import KeySeal, PlainSeal, Seal
 from distinv.wire.stream import StreamReader
+from fuzz.fuzzer.fixtures import tight
+from fuzz.fuzzer.inputs.corpus import captured, captured_seal, sample_queries, work
+from fuzz.fuzzer.inputs.generators import KINDS, MessageGenerator, Pool
+from fuzz.fuzzer.target import Decoding, Fuzz, Target
 
 # --- frames -------------------------------------------------------------------------------------
 

@@ -3,9 +3,9 @@
 from distinv.errors import StorageError
 from distinv.sharedlog import records
 from distinv.sharedlog.api import LogRecord
-from distinv.testing.fuzzing.target import Decoding, Target
 from distinv.wire.batch import OpenCommand, encode_batch
 from distinv.wire.shared_limits import Limit
+from fuzz.fuzzer.target import Decoding, Target
 
 _HEADER = records.Header("shop", 7)
 _FIRST = _HEADER.first_entry()

@@ -33,9 +33,9 @@ from distinv.storage.format import (
 )
 from distinv.storage.journal import Journal
 from distinv.storage.scan import scan
-from distinv.testing.fuzzing.inputs.corpus import voter_payloads
-from distinv.testing.fuzzing.inputs.mutation import Mutator
-from distinv.testing.fuzzing.target import Fuzz, Target
+from fuzz.fuzzer.inputs.corpus import voter_payloads
+from fuzz.fuzzer.inputs.mutation import Mutator
+from fuzz.fuzzer.target import Fuzz, Target
 
 _SEGMENT_BYTES = 4_096
 _DIRECTORY = Path("journal")

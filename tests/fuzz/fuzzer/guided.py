@@ -6,10 +6,10 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
-from distinv.testing.fuzzing.campaign import counted
-from distinv.testing.fuzzing.inputs.mutation import Mutator
-from distinv.testing.fuzzing.registry import chosen
-from distinv.testing.fuzzing.target import Fuzz, Target
+from fuzz.fuzzer.campaign import counted
+from fuzz.fuzzer.inputs.mutation import Mutator
+from fuzz.fuzzer.registry import chosen
+from fuzz.fuzzer.target import Fuzz, Target
 
 EXAMPLES = 300
 """Number of inputs in the initial corpus."""

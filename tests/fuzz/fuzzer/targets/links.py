@@ -6,10 +6,6 @@ from attrs import evolve
 
 from distinv import config
 from distinv.entry import ClusterId, NodeId
-from distinv.testing.fuzzing import bounds
-from distinv.testing.fuzzing.inputs.corpus import captured
-from distinv.testing.fuzzing.inputs.mutation import EDGES, Mutator
-from distinv.testing.fuzzing.target import Fuzz, Target
 from distinv.transport.api import Address
 from distinv.wire.endpoint import Endpoint
 from distinv.wire.events import LinkReset
@@ -26,6 +22,10 @@ from distinv.wire.frame import (
     encode_unordered,
 )
 from distinv.wire.seal import KeySeal, PlainSeal, Seal
+from fuzz.fuzzer import bounds
+from fuzz.fuzzer.inputs.corpus import captured
+from fuzz.fuzzer.inputs.mutation import EDGES, Mutator
+from fuzz.fuzzer.target import Fuzz, Target
 
 VICTIM: Address = ("10.0.0.1", 1)
 HOSTILE: Address = ("10.0.0.2", 2)

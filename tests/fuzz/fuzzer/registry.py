@@ -1,8 +1,8 @@
 """Registry of fuzz targets."""
 
 from distinv.errors import ConfigError
-from distinv.testing.fuzzing.target import Target
-from distinv.testing.fuzzing.targets import (
+from fuzz.fuzzer.target import Target
+from fuzz.fuzzer.targets import (
     client,
     connections,
     decoders,
