@@ -70,6 +70,16 @@ def own_state_folder(tmp_path_factory: pytest.TempPathFactory) -> Generator[None
         yield
 
 
+@pytest.fixture(scope="session", autouse=True)
+def unchanged_root(pytestconfig: pytest.Config) -> Generator[None]:
+    """Fail if the tests leave a file in the project's root, where a commit would pick it up."""
+    before = set(os.listdir(pytestconfig.rootpath))
+    yield
+    added = set(os.listdir(pytestconfig.rootpath)) - before
+    strays = [name for name in added if not name.startswith((".", "__pycache__"))]  # Not caches.
+    assert strays == [], "a test has written into the project's root; use tmp_path"
+
+
 @pytest.fixture(params=["asyncio", "trio"])
 def anyio_backend(request: pytest.FixtureRequest) -> str:
     return str(request.param)

@@ -25,6 +25,7 @@ from fuzz.fuzzer import __main__ as fuzzing
 _CONSOLE = re.compile(r"^ *```console\n(?P<text>.*?)^ *```$", re.MULTILINE | re.DOTALL)
 _VARIABLE = re.compile(r"[A-Z_]+=")
 _FUZZING = ["python", "-m", "fuzz.fuzzer"]
+_OUTPUT_OPTIONS = ("diagram", "record", "history", "out")
 
 
 @frozen
@@ -96,6 +97,17 @@ def test_console_commands_are_collected() -> None:
 @pytest.mark.parametrize("command", COMMANDS, ids=str)
 def test_console_command_parses(command: Command) -> None:
     command.parse()
+
+
+def test_commands_for_contributors_write_no_file_into_the_root() -> None:
+    """Contributors run these commands in the project's root, and would commit such a file."""
+    outputs = []
+    for command in COMMANDS:
+        if command.path.parent.name == "extend":
+            options = vars(command.parse())
+            outputs += [Path(options[name]) for name in _OUTPUT_OPTIONS if options.get(name)]
+    assert outputs
+    assert [path for path in outputs if path.parent == Path()] == []
 
 
 @pytest.mark.slow

@@ -55,8 +55,8 @@ def make_parser() -> argparse.ArgumentParser:
     parser.add_argument(
         "--out",
         type=Path,
-        default=Path(),
-        help="directory for reproducer files (default: the current directory)",
+        default=Path("build", "fuzz"),
+        help="directory for reproducers and for the corpus of atheris (default: %(default)s)",
     )
     parser.add_argument("--json", action="store_true", help="print one line of JSON per target")
     parser.add_argument(

@@ -208,10 +208,10 @@ def run(
     *,
     target: str,
     datagrams: int,
+    directory: Path,
     seed: int = 0,
     per_seed: int = 0,
     jobs: int = 1,
-    directory: Path = Path(),
     as_json: bool = False,
 ) -> int:
     """Run `datagrams` inputs against each selected target. Return the exit status, 1 on failure.
