@@ -16,7 +16,8 @@ from distinv._util.messages import Message
 from distinv.files.booking.history.quantities import by_sku
 from distinv.files.booking.orders.balance import OrderBalance
 from distinv.files.booking.orders.ledger import BookedOrders
-from distinv.files.booking.orders.order import ORDERED, FileOrder, OrderPlan
+from distinv.files.booking.orders.order import ORDERED, FileOrder
+from distinv.files.booking.orders.order_plan import OrderPlan
 from distinv.files.questions import answer
 from distinv.import_options import ImportOptions
 from distinv.model import Question

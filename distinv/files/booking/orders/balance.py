@@ -10,8 +10,8 @@ from typing import Literal, TypeAlias
 from attrs import Factory, define
 
 from distinv.files.booking.history.quantities import by_sku
-from distinv.files.booking.orders.order import Cause, TakeBack
 from distinv.files.booking.orders.reversals import BookedOperation, SalePart
+from distinv.files.booking.orders.take_back import Cause, TakeBack
 from distinv.inventory.protocol.level_key import LevelKey
 from distinv.model import MAIN
 

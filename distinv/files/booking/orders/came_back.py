@@ -24,10 +24,12 @@ from distinv.files.booking.history.quantities import by_sku
 from distinv.files.booking.history.rebookings import is_rebooking
 from distinv.files.booking.orders.balance import OrderBalance
 from distinv.files.booking.orders.ledger import BookedOrders
-from distinv.files.booking.orders.order import PLANNED_SEQ, FileOrder, OrderPlan, TakeBack
+from distinv.files.booking.orders.order import FileOrder
+from distinv.files.booking.orders.order_plan import OrderPlan
 from distinv.files.booking.orders.restocking import Restocking
 from distinv.files.booking.orders.shipping import Shipping
 from distinv.files.booking.orders.statuses import OrderStatuses
+from distinv.files.booking.orders.take_back import PLANNED_SEQ, TakeBack
 from distinv.files.questions import answer, asking
 from distinv.files.reading.rows.departures import LISTED, RETURNS_ARE_LISTED
 from distinv.files.reading.rows.import_rows import ImportRow, key_of
@@ -95,7 +97,7 @@ class CameBack:
                 if self._restocking.is_removal(order, back):
                     level = back.sku, back.sold_at
                     removed_us[level] = min(sold_us, removed_us.get(level, OPEN))
-                elif order.is_void(back):
+                elif back.is_void_in(order):
                     self._voided_units[back.sku] += back.quantity
             for sku, sold_us in sales:
                 if sold_us < since_us.get(sku, OPEN):
@@ -218,7 +220,7 @@ class CameBack:
     ) -> Message | None:
         shown = self._table.dates.spans.shown
         sold_us = self._sold_us(plan, back)
-        is_voided = order.is_void(back) and not self._restocking.is_removal(order, back)
+        is_voided = back.is_void_in(order) and not self._restocking.is_removal(order, back)
         for addition in self._additions_of(back.sku):
             is_larger = addition.units > self._voided_units[back.sku]
             if is_voided and is_larger and addition.kind == "receive":

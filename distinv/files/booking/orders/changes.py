@@ -20,7 +20,8 @@ from distinv.files.booking.history.quantities import by_sku, minus_skus
 from distinv.files.booking.orders.balance import OrderBalance
 from distinv.files.booking.orders.days import may_be_same_order
 from distinv.files.booking.orders.ledger import BookedOrders
-from distinv.files.booking.orders.order import ORDERED, FileOrder, OrderPlan
+from distinv.files.booking.orders.order import ORDERED, FileOrder
+from distinv.files.booking.orders.order_plan import OrderPlan
 from distinv.files.booking.orders.readings import OtherReadings
 from distinv.files.booking.orders.reversals import BookedOperation
 from distinv.files.booking.orders.verdicts import status_question
@@ -314,7 +315,7 @@ def _other_sale(comparison: OrderComparison, readings: OtherReadings) -> Message
     # A shipment is booked at its own time, and not at that of its order.
     if any(sale.is_parcel and sale.import_id for sale in sales):
         return None
-    if any(map(comparison.order.may_have_left_in, sales)):
+    if any(comparison.order.may_have_left_at(sale.happened_us) for sale in sales):
         return None
     if _is_other_time(comparison.order, sales, readings):
         return Message(

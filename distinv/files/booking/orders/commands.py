@@ -19,7 +19,9 @@ from distinv.files.booking.history.marks import DocumentMark, FileMark, ImportMa
 from distinv.files.booking.history.quantities import units_of
 from distinv.files.booking.jobs.importing import BATCH_BYTES
 from distinv.files.booking.orders.ledger import order_key
-from distinv.files.booking.orders.order import FileOrder, OrderPlan, TakeBack
+from distinv.files.booking.orders.order import FileOrder
+from distinv.files.booking.orders.order_plan import OrderPlan
+from distinv.files.booking.orders.take_back import TakeBack
 from distinv.files.reading.rows.import_rows import LEFT, FileKind, ImportRow
 from distinv.inventory.protocol.commands import (
     NO_METADATA,

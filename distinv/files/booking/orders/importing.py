@@ -42,11 +42,11 @@ from distinv.files.booking.orders.order import (
     UNSOLD,
     EmptiedLine,
     FileOrder,
-    OrderPlan,
     as_returned_units,
     earliest_time,
     sale_named,
 )
+from distinv.files.booking.orders.order_plan import OrderPlan
 from distinv.files.booking.orders.refunds import Refunds
 from distinv.files.booking.orders.repetitions import Repetitions
 from distinv.files.booking.orders.shipping import Shipping

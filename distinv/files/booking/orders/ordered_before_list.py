@@ -23,7 +23,8 @@ from distinv.files.booking.history.marks import ImportMark, read_mark
 from distinv.files.booking.jobs.importing import in_parts
 from distinv.files.booking.orders.importing import OrderImport
 from distinv.files.booking.orders.ledger import order_key
-from distinv.files.booking.orders.order import FileOrder, OrderPlan
+from distinv.files.booking.orders.order import FileOrder
+from distinv.files.booking.orders.order_plan import OrderPlan
 from distinv.files.booking.stock.for_sale_lists import ANY_LIST, record_as_listed
 from distinv.files.questions import answer, asking
 from distinv.files.reading.rows.import_rows import key_of

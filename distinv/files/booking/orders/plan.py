@@ -21,18 +21,12 @@ from distinv.files.booking.orders.balance import OrderBalance
 from distinv.files.booking.orders.came_back import CameBack
 from distinv.files.booking.orders.changes import ChangeCheck, OrderComparison, contradiction
 from distinv.files.booking.orders.ledger import BookedOrders
-from distinv.files.booking.orders.order import (
-    ORDERED,
-    PLANNED_SEQ,
-    UNSOLD,
-    FileOrder,
-    OrderPlan,
-    TakeBack,
-    undated,
-)
+from distinv.files.booking.orders.order import ORDERED, UNSOLD, FileOrder, undated
+from distinv.files.booking.orders.order_plan import OrderPlan
 from distinv.files.booking.orders.readings import OtherReadings
 from distinv.files.booking.orders.reserving import Reserver
 from distinv.files.booking.orders.restocking import Restocking
+from distinv.files.booking.orders.take_back import PLANNED_SEQ, TakeBack
 from distinv.files.booking.orders.timed_lines import date_returns
 from distinv.files.booking.orders.verdicts import Role
 from distinv.files.questions import answer
@@ -155,8 +149,8 @@ class Planner:
             waits_again = sale.has_left and any(row.stage == WAITING for row in rows)
             if waits_again or self._reserver.voided.is_sent_again(order):
                 return None  # The shipment may have been voided.
-            is_same_time = sale.occurred_us == order.occurred_us or order.may_have_left_in(sale)
-            return OrderPlan() if is_same_time else None
+            is_same_time = sale.occurred_us == order.occurred_us
+            return OrderPlan() if is_same_time or order.may_have_left_at(sale.happened_us) else None
         if self._archive.is_unknown(order):
             return None
         return self._reserver.shortcut(order)

@@ -17,7 +17,8 @@ from distinv.files.booking.orders.balance import OrderBalance
 from distinv.files.booking.orders.changes import OrderComparison
 from distinv.files.booking.orders.days import date_in
 from distinv.files.booking.orders.ledger import BookedOrders
-from distinv.files.booking.orders.order import FileOrder, OrderPlan, Reserving
+from distinv.files.booking.orders.order import FileOrder
+from distinv.files.booking.orders.order_plan import OrderPlan, Reserving
 from distinv.files.booking.orders.restocking import Restocking
 from distinv.files.booking.orders.shipping import Shipping
 from distinv.files.booking.orders.voided_shipments import VoidedShipments

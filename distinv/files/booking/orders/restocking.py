@@ -27,15 +27,11 @@ from distinv.files.booking.counts.back_dated import COUNT_INCLUDED
 from distinv.files.booking.counts.moved import listed
 from distinv.files.booking.orders.days import says_unshipped
 from distinv.files.booking.orders.ledger import BookedOrders
-from distinv.files.booking.orders.order import (
-    FileOrder,
-    OrderPlan,
-    TakeBack,
-    earliest_time,
-    undated,
-)
+from distinv.files.booking.orders.order import FileOrder, earliest_time, undated
+from distinv.files.booking.orders.order_plan import OrderPlan
 from distinv.files.booking.orders.reversals import BookedOperation
 from distinv.files.booking.orders.statuses import OrderStatuses
+from distinv.files.booking.orders.take_back import TakeBack
 from distinv.files.questions import answer
 from distinv.files.reading.rows.import_rows import ImportRow
 from distinv.files.reading.rows.spans import PARTLY, RETURN_OF, answered_span, written_answer
@@ -151,7 +147,7 @@ class Restocking:
             if not back.corrects_booked_sale or not back.adds_stock:
                 continue
             is_removal = self.is_removal(order, back)
-            if order.is_void(back) and not is_removal:
+            if back.is_void_in(order) and not is_removal:
                 continue
             treatment = self._treatment_by_count(order, back)
             is_put_back = restocks and treatment != "included" and not is_removal
@@ -215,7 +211,7 @@ class Restocking:
 
     def is_removal(self, order: FileOrder, back: TakeBack) -> bool:
         """Return whether goods come back because their line was removed from the order."""
-        if not order.is_void(back):
+        if not back.is_void_in(order):
             return False
         rows = [row for row in order.of("cancelled") if row.sku == back.sku]
         return any(self._statuses.judge(row).is_removed for row in rows)

@@ -63,6 +63,11 @@ class BookedOperation:
     """Whether the target is a reversal, whose own target can now be reversed again."""
 
     @property
+    def happened_us(self) -> int:
+        """The time that the operation states, or else the time of its booking."""
+        return self.occurred_us or self.time_us
+
+    @property
     def outgoing(self) -> Counter[LevelKey]:
         """The units that left the stock, as positive numbers."""
         return -self.deltas

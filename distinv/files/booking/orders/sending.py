@@ -44,7 +44,8 @@ from distinv.files.booking.jobs.importing import (
 )
 from distinv.files.booking.orders.importing import OrderImport
 from distinv.files.booking.orders.ledger import order_key
-from distinv.files.booking.orders.order import ORDERED, FileOrder, OrderPlan
+from distinv.files.booking.orders.order import ORDERED, FileOrder
+from distinv.files.booking.orders.order_plan import OrderPlan
 from distinv.files.booking.orders.plan import Planner
 from distinv.files.booking.orders.restocking import Restocking
 from distinv.files.booking.orders.waves import references_of

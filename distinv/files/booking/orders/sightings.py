@@ -17,7 +17,7 @@ from distinv.files.booking.counts.moved import listed
 from distinv.files.booking.history.backorders import WaitingMemo, WaitingOrder
 from distinv.files.booking.jobs.importing import in_parts
 from distinv.files.booking.orders.importing import OrderImport
-from distinv.files.booking.orders.order import OrderPlan
+from distinv.files.booking.orders.order_plan import OrderPlan
 from distinv.files.booking.orders.sending import OrderSender
 from distinv.files.booking.stock.names import has_right
 from distinv.files.questions import answer, asking

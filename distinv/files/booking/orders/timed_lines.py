@@ -1,13 +1,9 @@
 """Give undated returns their spans, for the checks in `counts/`."""
 
 from distinv.files.booking.orders.ledger import BookedOrders
-from distinv.files.booking.orders.order import (
-    PLANNED_SEQ,
-    FileOrder,
-    OrderPlan,
-    TakeBack,
-    earliest_time,
-)
+from distinv.files.booking.orders.order import FileOrder, earliest_time
+from distinv.files.booking.orders.order_plan import OrderPlan
+from distinv.files.booking.orders.take_back import PLANNED_SEQ, TakeBack
 from distinv.files.reading.rows.spans import (
     NEW_RETURNS,
     OPEN,
@@ -72,4 +68,4 @@ def _is_undated_return(back: TakeBack) -> bool:
 def _first_sale_us(ledger: BookedOrders, reference: str) -> int | None:
     """Return the time of an order for a return that reverses no sale, as after an undo."""
     sales = ledger.balance(reference).sold_by
-    return min([sale.occurred_us or sale.time_us for sale in sales], default=None)
+    return min([sale.happened_us for sale in sales], default=None)

@@ -11,7 +11,8 @@ from distinv._util.messages import Message
 from distinv.files.booking.history.quantities import units_of
 from distinv.files.booking.orders.changes import OrderComparison
 from distinv.files.booking.orders.ledger import BookedOrders
-from distinv.files.booking.orders.order import FileOrder, OrderPlan
+from distinv.files.booking.orders.order import FileOrder
+from distinv.files.booking.orders.order_plan import OrderPlan
 from distinv.files.booking.orders.shipping import Shipping
 from distinv.files.questions import answer
 from distinv.files.reading.rows.import_rows import WAITING, ImportRow

@@ -11,7 +11,8 @@ from distinv.api import query_builders
 from distinv.api.backend import Backend
 from distinv.errors import NotFound
 from distinv.files.booking.jobs.importing import in_parts
-from distinv.files.booking.orders.order import FileOrder, OrderPlan
+from distinv.files.booking.orders.order import FileOrder
+from distinv.files.booking.orders.order_plan import OrderPlan
 from distinv.files.booking.stock.figures import free_units
 from distinv.files.booking.stock.preview import sum_by_level
 from distinv.inventory.protocol.rules import LIMITS
