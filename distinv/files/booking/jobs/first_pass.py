@@ -47,7 +47,7 @@ class FirstPass:
         self.notes: dict[str, None] = {}
         self.kind = kind
         self.tally = tally
-        self._spool = spool
+        self.spool = spool
         self._last_active_line = 0
         """Number of the most recent line that was neither rejected nor ignored."""
         has_parts = table.layout.repeated_lines == "add" or "lot" in table.layout.columns.values()
@@ -111,7 +111,7 @@ class FirstPass:
         """Warn if another program's adjustments only add, since it may write losses unsigned."""
         if self.kind.name != "adjust" or self.table.is_plain:
             return
-        may_subtract = any(row.quantity < 0 or row.written for row in self._spool)
+        may_subtract = any(row.quantity < 0 or row.written for row in self.spool)
         if not may_subtract:
             self.notes[Message("all quantities are positive, so the import only adds stock")] = None
 
@@ -308,7 +308,7 @@ class FirstPass:
         overwrites = first_line != row.line and self.kind.name in ("items", "set")
         # A name that several products share is rejected later, and must not be added up.
         if not overwrites or is_total(row.sku) or self.file_names.is_shared(row.sku):
-            self._spool.add(row, part)
+            self.spool.add(row, part)
         elif item is not None:
             self._repeats.setdefault(row.sku, []).append(row)
         else:
@@ -344,12 +344,12 @@ class FirstPass:
         """Merge the lines of an item, such as one per location, into its first line."""
         if not self._repeats:
             return
-        for first in self._spool:
+        for first in self.spool:
             merged = first
             for row in self._repeats.pop(first.sku, ()):
                 merged = self._merge_item(merged, row)
             if merged != first:
-                self._spool.replaced[first.line] = merged
+                self.spool.replaced[first.line] = merged
 
     def _merge_item(self, first: ImportRow, row: ImportRow) -> ImportRow:
         """Return `first` with the fields that `row` adds. Reject `row` if the two contradict."""

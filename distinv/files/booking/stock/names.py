@@ -232,6 +232,10 @@ class Names:
         """The SKUs for which no item has been found."""
         return [sku for sku, item in self.items.items() if item is None]
 
+    def is_item(self, sku: str) -> bool:
+        """Return whether a SKU of the file exists in the inventory."""
+        return self.items.get(sku) is not None
+
     def is_new(self, sku: str) -> bool:
         return sku in self.items and self.items[sku] is None
 
