@@ -11,7 +11,7 @@ from distinv.api.calls import Call
 from distinv.checkout.orders import Order
 from distinv.credentials import make_claims
 from distinv.files.booking.history.marks import note_of_import, undone_key
-from distinv.files.booking.orders.ledger import order_key
+from distinv.files.booking.orders.books.ledger import order_key
 from distinv.partitions.updates import share_key
 from distinv.testing import MemoryCluster
 from distinv.till.records import Trace

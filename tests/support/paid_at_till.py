@@ -2,18 +2,19 @@
 
 import pytest
 
-from distinv.files.booking.orders import shipping, stages
-from distinv.files.booking.orders.verdicts import Status
+from distinv.files.booking.orders.comparing import shipping
+from distinv.files.booking.orders.reading import shipping_statuses
+from distinv.files.booking.orders.reading.line_roles import Status
 
 
 @pytest.fixture
 def paid_at_till(monkeypatch: pytest.MonkeyPatch) -> None:
     """Let every import read `paid` as if the user had answered that it means `shipped`."""
-    sign_of = stages.sign_of
+    sign_of = shipping_statuses.sign_of
 
-    def as_answered(status: Status) -> stages.Sign:
+    def as_answered(status: Status) -> shipping_statuses.Sign:
         sign = sign_of(status)
-        return stages.Sign.GONE if sign is stages.Sign.PAID else sign
+        return shipping_statuses.Sign.GONE if sign is shipping_statuses.Sign.PAID else sign
 
-    monkeypatch.setattr(stages, "sign_of", as_answered)
+    monkeypatch.setattr(shipping_statuses, "sign_of", as_answered)
     monkeypatch.setattr(shipping, "sign_of", as_answered)

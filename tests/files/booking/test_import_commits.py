@@ -13,7 +13,7 @@ from support.files.reports import report_of
 from distinv import InsufficientStock, InventoryStore, calls
 from distinv.api.backend import WINDOW, backend_of
 from distinv.api.blocking import run_now
-from distinv.files.booking.orders import sending
+from distinv.files.booking.orders.sending import sender
 
 ORDERS = 250
 
@@ -73,7 +73,7 @@ def test_rejected_order_stops_the_import_as_early_as_on_a_cluster(
         store.import_file, write_orders(tmp_path, "A" * before + "B" + "A" * 60), kind="orders"
     )
     assert report.refused == 1
-    earlier_groups = before - before % sending._ORDERS_AT_ONCE
+    earlier_groups = before - before % sender._ORDERS_AT_ONCE
     assert report.applied == sold_after_crash(store) == earlier_groups + WINDOW - 1
 
 

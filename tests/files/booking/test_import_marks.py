@@ -12,7 +12,7 @@ from support.overwrites import send_overwrite
 
 from distinv import ImportReport, InvalidRequest, NotFound, calls
 from distinv.files.booking.history.marks import DocumentMark, ImportMark, read_mark
-from distinv.files.booking.orders.ledger import order_key
+from distinv.files.booking.orders.books.ledger import order_key
 
 pytestmark = pytest.mark.usefixtures("current_files", "paid_at_till")
 

@@ -5,7 +5,7 @@ import json
 import pytest
 from support.counting_shop import CountingShop
 
-from distinv.files.booking.orders.order import FileOrder
+from distinv.files.booking.orders.reading.order import FileOrder
 
 PLAIN = "reference,sku,quantity,reason"
 

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 from support.files.order_imports import PLAIN, OrderImportStore
 
-from distinv.files.booking.orders import ledger
+from distinv.files.booking.orders.books import ledger
 from distinv.inventory.ledger import ledger_facts
 from distinv.inventory.protocol.rules import LIMITS
 

@@ -25,7 +25,7 @@ from distinv import StatusCount, calls
 from distinv.api.backend import backend_of
 from distinv.credentials import make_claims
 from distinv.errors import InvalidRequest
-from distinv.files.booking.orders import ledger as order_ledger
+from distinv.files.booking.orders.books import ledger as order_ledger
 
 pytestmark = pytest.mark.usefixtures("paid_at_till")
 

@@ -10,7 +10,7 @@ from support.files.text_imports import TextImporter
 from distinv import AnswerNeeded, InvalidRequest, Layout
 from distinv.api.backend import backend_of
 from distinv.api.blocking import run_now
-from distinv.files.booking.orders import ordered_before_list
+from distinv.files.booking.orders.sending import ordered_before_list
 from distinv.files.booking.stock.for_sale_lists import ANY_LIST, SubtractedOrders
 from distinv.files.reading.rows.import_rows import ImportRow
 from distinv.files.reading.rows.systems import systems

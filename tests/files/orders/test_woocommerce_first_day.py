@@ -5,7 +5,7 @@ from support.dated_shop import DatedShop, hour
 from support.files.text_imports import TextImporter
 
 from distinv import AnswerNeeded, InvalidRequest, Layout, Unavailable
-from distinv.files.booking.orders.sending import OrderSender
+from distinv.files.booking.orders.sending.sender import OrderSender
 
 PRODUCTS = "ID,Type,SKU,Name,In stock?,Stock"
 ORDERS = "Order Number,Order Date,Completed Date,Order Status,SKU,Quantity"

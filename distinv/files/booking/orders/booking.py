@@ -21,19 +21,22 @@ from distinv.files.booking.jobs.importing import (
     in_parts,
 )
 from distinv.files.booking.jobs.spool import Spool
-from distinv.files.booking.orders.balance import OrderBalance
-from distinv.files.booking.orders.came_back import CameBack, ask_about_unbooked_parcels
-from distinv.files.booking.orders.importing import OrderImport
-from distinv.files.booking.orders.order import FileOrder
-from distinv.files.booking.orders.order_plan import OrderPlan
-from distinv.files.booking.orders.ordered_before_list import OrdersBeforeList
-from distinv.files.booking.orders.plan import Planner
-from distinv.files.booking.orders.reserving import Reserver
-from distinv.files.booking.orders.restocking import Restocking
-from distinv.files.booking.orders.sending import REJECTIONS, OrderSender
-from distinv.files.booking.orders.sightings import Sightings
-from distinv.files.booking.orders.take_back import TakeBack
-from distinv.files.booking.orders.waves import in_waves, references_of, scarce_skus
+from distinv.files.booking.orders.books.balance import OrderBalance
+from distinv.files.booking.orders.books.take_back import TakeBack
+from distinv.files.booking.orders.comparing.order_plan import OrderPlan
+from distinv.files.booking.orders.comparing.planner import Planner
+from distinv.files.booking.orders.comparing.reserving import Reserver
+from distinv.files.booking.orders.comparing.restocking import Restocking
+from distinv.files.booking.orders.comparing.returned_goods import (
+    CameBack,
+    ask_about_unbooked_parcels,
+)
+from distinv.files.booking.orders.reading.order import FileOrder
+from distinv.files.booking.orders.sending.importing import OrderImport
+from distinv.files.booking.orders.sending.order_groups import in_waves, references_of, scarce_skus
+from distinv.files.booking.orders.sending.ordered_before_list import OrdersBeforeList
+from distinv.files.booking.orders.sending.sender import REJECTIONS, OrderSender
+from distinv.files.booking.orders.sending.waiting_orders import Sightings
 from distinv.files.reading.rows.departures import Departures
 from distinv.files.reading.rows.import_rows import NO_LINE, WAITING, ImportRow, key_of
 from distinv.files.reading.rows.spans import Span

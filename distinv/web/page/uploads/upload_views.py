@@ -17,7 +17,7 @@ from distinv.errors import (
 )
 from distinv.files.booking.counts.moved import LEFT_BEFORE_COUNT
 from distinv.files.booking.orders.booking import RECORDS_CANCELLATIONS, RECORDS_UNLISTED
-from distinv.files.booking.orders.sightings import RECORDS_SIGHTINGS
+from distinv.files.booking.orders.sending.waiting_orders import RECORDS_SIGHTINGS
 from distinv.files.booking.report.reporting import shortfall_note
 from distinv.files.booking.stock.missing_items import names_missing_items
 from distinv.files.formats.cells import COLUMNS_MAX

@@ -1,0 +1,71 @@
+"""Give undated returns their spans, for the checks in `counts/`."""
+
+from distinv.files.booking.orders.books.ledger import BookedOrders
+from distinv.files.booking.orders.books.take_back import PLANNED_SEQ, TakeBack
+from distinv.files.booking.orders.comparing.order_plan import OrderPlan
+from distinv.files.booking.orders.reading.order import FileOrder, earliest_time
+from distinv.files.reading.rows.spans import (
+    NEW_RETURNS,
+    OPEN,
+    PARTLY,
+    RETURN_OF,
+    Span,
+    Spans,
+    answered_span,
+)
+
+
+def date_returns(
+    order: FileOrder,
+    plan: OrderPlan,
+    ledger: BookedOrders,
+    spans: Spans,
+    import_id: str,
+    since_us: int,
+) -> None:
+    """Give each return without a time of its own the span from its sale until now.
+
+    The goods of an order that an earlier import has sold have not come back before `since_us`.
+    """
+    for index, back in enumerate(plan.back):
+        if not back.adds_stock or not _is_undated_return(back):
+            continue
+        sale = (order.sale_of(back.row) if back.row else None) or order.reference
+        if back.seq == PLANNED_SEQ:
+            sold_us = _planned_sale_us(plan, spans)
+            is_new = True
+        else:
+            sold_us = back.sold_us or _first_sale_us(ledger, sale) or order.occurred_us
+            # An order is planned again once its sale has been sent.
+            is_new = all(each.import_id == import_id for each in ledger.balance(sale).sold_by)
+        if not sold_us:
+            continue
+        # The answer about all new orders must not put a return before its sale.
+        fits_answer = sold_us <= answered_span(spans.answers.get(NEW_RETURNS, PARTLY)).end_us
+        name = RETURN_OF + order.reference
+        # An order that has waited is no old history, although its sale is new.
+        has_own_answer = name in spans.answers or order.reference in ledger.waiting
+        if is_new and fits_answer and not has_own_answer:
+            name = NEW_RETURNS
+        span = Span(sold_us if is_new else max(sold_us, since_us), OPEN, name)
+        plan.back[index] = back._replace(span=span, moved_us=spans.booking_time_us(span))
+
+
+def _planned_sale_us(plan: OrderPlan, spans: Spans) -> int | None:
+    """A sale that may have happened until now has no time, so its span must do."""
+    placed = [spans.of_line(row.line) for row in plan.sale if row.is_placed]
+    starts_us = [spans.narrowed(span).start_us for span in placed if span and span.name]
+    return earliest_time(plan.sale) or min(starts_us, default=None)
+
+
+def _is_undated_return(back: TakeBack) -> bool:
+    """Cancelled goods are no return: they have the time of their sale."""
+    if back.row is None:
+        return back.cause == "returned"
+    return bool(back.row.column) and back.row.about.occurred is None
+
+
+def _first_sale_us(ledger: BookedOrders, reference: str) -> int | None:
+    """Return the time of an order for a return that reverses no sale, as after an undo."""
+    sales = ledger.balance(reference).sold_by
+    return min([sale.happened_us for sale in sales], default=None)
