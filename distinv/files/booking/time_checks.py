@@ -83,7 +83,7 @@ class TimeChecks:
             await check.run(self._lists, happened=run.happened)
             self._movements = check
             if isinstance(booking, OrderBooking):
-                booking.sightings.ask()
+                booking.waiting_orders.ask()
                 await booking.before_list.ask(booking.plans, self._lists.counts)
 
     async def before_sending(self) -> None:

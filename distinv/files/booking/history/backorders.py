@@ -54,7 +54,7 @@ class WaitingMemo(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True,
     listed_us: int = 0
     """The time of the last import that has listed the order."""
     file: str = ""
-    """The start of that file's hash. Importing the same file again is no new sighting."""
+    """The start of that file's hash. Importing it again does not prove that the order waits."""
     day: str = ""
     """The order's day, which tells it from another with its number. See `days.day_of`."""
     unlisted: tuple[str, ...] = ()

@@ -28,15 +28,19 @@ from distinv.files.booking.orders.comparing.planner import Planner
 from distinv.files.booking.orders.comparing.reserving import Reserver
 from distinv.files.booking.orders.comparing.restocking import Restocking
 from distinv.files.booking.orders.comparing.returned_goods import (
-    CameBack,
+    ReturnedGoods,
     ask_about_unbooked_parcels,
 )
 from distinv.files.booking.orders.reading.order import FileOrder
 from distinv.files.booking.orders.sending.importing import OrderImport
-from distinv.files.booking.orders.sending.order_groups import in_waves, references_of, scarce_skus
+from distinv.files.booking.orders.sending.order_groups import (
+    independent_groups,
+    references_of,
+    scarce_skus,
+)
 from distinv.files.booking.orders.sending.ordered_before_list import OrdersBeforeList
 from distinv.files.booking.orders.sending.sender import REJECTIONS, OrderSender
-from distinv.files.booking.orders.sending.waiting_orders import Sightings
+from distinv.files.booking.orders.sending.waiting_orders import WaitingOrderReview
 from distinv.files.reading.rows.departures import Departures
 from distinv.files.reading.rows.import_rows import NO_LINE, WAITING, ImportRow, key_of
 from distinv.files.reading.rows.spans import Span
@@ -47,7 +51,7 @@ from distinv.model import MAIN
 
 _PLANS_MAX = 100
 """Number of changed orders to preview before yielding to other tasks."""
-_WAVE_ORDERS_MAX = 4 * WINDOW
+_GROUP_ORDERS_MAX = 4 * WINDOW
 """Maximum number of changed orders that are planned from one look at the ledger."""
 RECORDS_CANCELLATIONS = Message(
     "cancelled orders get a ledger entry of 0 units, so that an older export does not sell them"
@@ -70,7 +74,7 @@ class OrderBooking:
         self._job = job
         self._ledger = job.ledger
         self._restocking = Restocking(backend, self._ledger, job.statuses, table)
-        self._came_back = CameBack(
+        self._returned_goods = ReturnedGoods(
             backend, table, self._ledger, job.statuses, self._restocking, job.shipping
         )
         self._reserver = Reserver(
@@ -82,9 +86,14 @@ class OrderBooking:
             is_partitioned=backend.is_partitioned,
         )
         self._planner = Planner(
-            self._ledger, table, self._restocking, self._came_back, self._reserver, job.import_id
+            self._ledger,
+            table,
+            self._restocking,
+            self._returned_goods,
+            self._reserver,
+            job.import_id,
         )
-        self.sightings = Sightings(backend, job, table)
+        self.waiting_orders = WaitingOrderReview(backend, job, table)
         self.before_list = OrdersBeforeList(backend, job, table)
         self._sender = OrderSender(backend, job, self._planner, self._restocking)
         self._sales = Spool()
@@ -131,8 +140,8 @@ class OrderBooking:
         planned = await backend.run_blocking(self._first_plans)
         if self._job.is_attended:  # A job that skips errors must still book its other orders.
             ask_about_unbooked_parcels(plan for _, plan in planned)
-        await self._came_back.load(planned)
-        await self.sightings.plan_absent(references)
+        await self._returned_goods.load(planned)
+        await self.waiting_orders.plan_absent(references)
         await self._preview()
         await self._check_room()
         if note := self._restocking.assumption(self._accepted()):
@@ -195,13 +204,13 @@ class OrderBooking:
         plan = self._planner.plan(order, after)
         if plan.is_settled:
             job.settle(order, plan)
-            self.sightings.note(plan)
+            self.waiting_orders.note(plan)
         elif job.accept_or_reject(order, plan):
             self._others.append(order)
             self._planned.append((order, plan))
             self._sender.last_to_read.update(dict.fromkeys(references, order))
             if not plan.sells_or_reserves:
-                self.sightings.note(plan)
+                self.waiting_orders.note(plan)
             await job.preview.load(_rows_to_load(plan))
             if not self._simulate_sale(order, plan):
                 return
@@ -291,10 +300,10 @@ class OrderBooking:
         shortcut = self._planner.shortcut(order)
         plan = shortcut or self._planner.plan(order, {})
         # A return is never settled yet, because its sale may be in a later line, or before a count.
-        has_returns = "return" in order.rows or self._came_back.unsold_returns(order)
+        has_returns = "return" in order.rows or self._returned_goods.unsold_returns(order)
         if plan.is_settled and not has_returns and not self._reserver.may_convert(order):
             self._job.settle(order, plan)
-            self.sightings.note(plan)
+            self.waiting_orders.note(plan)
             return
         self.before_list.note(order)
         # `_sales` are sent without another look at the ledger, which is safe only for an order that
@@ -376,7 +385,7 @@ class OrderBooking:
             are_placed=shipping.places_sales,
             lasting_answers=shipping.lasting_answers(),
             reserved={*self._ledger.waiting, *converted},
-            absent=self.sightings.unclear,
+            absent=self.waiting_orders.unclear,
             previous_file_us=shipping.previous_file_us,
         )
 
@@ -413,7 +422,7 @@ class OrderBooking:
         """Book the orders. Stop at the first rejected line, unless `skip` is true."""
         job = self._job
         await self.before_list.record()
-        await self.sightings.send(self._sender)
+        await self.waiting_orders.send(self._sender)
         await self._send_orders(show, skip=skip)
         await self.before_list.record_as_seen()
         self._add_late_cancellations()
@@ -446,12 +455,12 @@ class OrderBooking:
 
     async def _send_orders(self, show: ShowProgress, *, skip: bool) -> None:
         job = self._job
-        for part in in_parts(self._accepted(), lambda order: 1, _WAVE_ORDERS_MAX):
+        for part in in_parts(self._accepted(), lambda order: 1, _GROUP_ORDERS_MAX):
             scarce = await scarce_skus(self._backend, [plan for _, plan in part])
-            for wave in in_waves(part, scarce):
+            for group in independent_groups(part, scarce):
                 if job.tally.rejected and not skip:
                     return
-                await self._sender.book(wave, skip=skip)
+                await self._sender.book(group, skip=skip)
                 show(job.tally.settled, job.first_pass.lines)
         await self._sender.send_plain_sales(self._plain_sales(), show, skip=skip)
 
@@ -462,7 +471,7 @@ class OrderBooking:
         """
         backend = self._backend
         spare = await self._any_level()
-        for orders in batched(self._cancelled, _WAVE_ORDERS_MAX):
+        for orders in batched(self._cancelled, _GROUP_ORDERS_MAX):
             levels = {order.reference: self._job.level_of(order) or spare for order in orders}
             rows = await backend.query(query_builders.level_rows(sorted(set(levels.values()))))
             # The query also returns a row for a level that was never used, with the version 0.

@@ -2,7 +2,7 @@
 
 A web shop subtracts an order when it is placed or paid, and distinv when its goods leave. If the
 shop offers 7 mugs and 3 wait, the shelf has 10. A list therefore gets the units of waiting orders.
-For orders that are imported after the list, see `orders.ordered_before_list`.
+For orders that are imported after the list, see `orders.sending.ordered_before_list`.
 """
 
 from collections import Counter, defaultdict

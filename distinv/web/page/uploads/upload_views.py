@@ -17,7 +17,7 @@ from distinv.errors import (
 )
 from distinv.files.booking.counts.moved import LEFT_BEFORE_COUNT
 from distinv.files.booking.orders.booking import RECORDS_CANCELLATIONS, RECORDS_UNLISTED
-from distinv.files.booking.orders.sending.waiting_orders import RECORDS_SIGHTINGS
+from distinv.files.booking.orders.sending.waiting_orders import RECORDS_STILL_WAITING
 from distinv.files.booking.report.reporting import shortfall_note
 from distinv.files.booking.stock.missing_items import names_missing_items
 from distinv.files.formats.cells import COLUMNS_MAX
@@ -301,7 +301,7 @@ def _differences(record: Incoming) -> list[IncomingLine]:
 
 def _changes_waiting_orders(report: ImportReport) -> bool:
     """Return whether a file matters to waiting orders, even if none of its lines is applied."""
-    return bool(report.waiting_changes) or RECORDS_SIGHTINGS in report.notes
+    return bool(report.waiting_changes) or RECORDS_STILL_WAITING in report.notes
 
 
 def _warnings(upload: UploadedFile) -> list[str]:

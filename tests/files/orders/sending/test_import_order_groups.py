@@ -30,5 +30,5 @@ def import_with_little_stock(folder, seed):
 @pytest.mark.parametrize("seed", range(10))
 def test_sale_waits_for_the_returned_goods_that_it_needs(tmp_path, monkeypatch, seed):
     together = import_with_little_stock(tmp_path, seed)
-    monkeypatch.setattr(booking, "_WAVE_ORDERS_MAX", 1)
+    monkeypatch.setattr(booking, "_GROUP_ORDERS_MAX", 1)
     assert together == import_with_little_stock(tmp_path, seed)

@@ -86,7 +86,7 @@ class _Run:
         return self._usual_step <= _STEP_MAX
 
 
-class InitialMove:
+class MoveIntoPartitions:
     """The move with which a partitioned inventory began."""
 
     def __init__(self, time_us: int) -> None:
@@ -95,7 +95,7 @@ class InitialMove:
         """The positions that have been booked, by series and import id."""
 
     @classmethod
-    async def find(cls, backend: Backend, oldest: Page[LedgerEntry]) -> InitialMove | None:
+    async def find(cls, backend: Backend, oldest: Page[LedgerEntry]) -> MoveIntoPartitions | None:
         """Return the move that booked the first entry, if any. Pass the ledger's first page."""
         # The first page can be empty although entries follow. Finding the first of them is slow, so
         # that is done only if a move was recorded.

@@ -34,7 +34,7 @@ from distinv.files.booking.history.marks import (
 )
 from distinv.files.booking.history.senders import Senders
 from distinv.files.booking.orders.books.balance import Coverage, OrderBalance
-from distinv.files.booking.orders.books.before_partitions import InitialMove
+from distinv.files.booking.orders.books.before_partitions import MoveIntoPartitions
 from distinv.files.booking.orders.books.number_spellings import NumberSpellings
 from distinv.files.booking.orders.books.reservations import (
     LOOKUPS_PER_PAGE,
@@ -109,7 +109,7 @@ class BookedOrders:
         self._archived_to = 0
         self._begins_us: int | None = None
         """Time of the oldest entry that is not archived, if known."""
-        self.move: InitialMove | None = None
+        self.move: MoveIntoPartitions | None = None
         """The move that left the older ledger behind, unless an archive hides even more."""
         self.reservations = OrderReservations(backend)
         self.waiting = self.reservations.waiting
@@ -136,7 +136,7 @@ class BookedOrders:
             references = {*references, *spellings}
         # A move into partitions is recognized by the ledger's first entry, which an archive hides.
         elif not self.has_archive:
-            self.move = await InitialMove.find(backend, oldest)
+            self.move = await MoveIntoPartitions.find(backend, oldest)
             if self.move is not None:
                 self._begins_us = self.move.time_us
         await self._load_entries(references, command_count=oldest.as_of - oldest.archived_to)

@@ -41,7 +41,7 @@ class TakeBack(NamedTuple):
     moved_us: int | None = None
     """The time at which such a return is booked, or None for the present."""
     adds_stock: bool = True
-    """False if the goods are lost or already in the stock, and only recorded; see `came_back`."""
+    """False if the goods are only recorded, being lost or in the stock; see `returned_goods`."""
 
     @property
     def changes_location(self) -> bool:

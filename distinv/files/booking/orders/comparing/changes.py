@@ -21,7 +21,7 @@ from distinv.files.booking.orders.books.balance import OrderBalance
 from distinv.files.booking.orders.books.ledger import BookedOrders
 from distinv.files.booking.orders.books.reversals import BookedOperation
 from distinv.files.booking.orders.comparing.order_plan import OrderPlan
-from distinv.files.booking.orders.reading.alternative_dates import OtherReadings
+from distinv.files.booking.orders.reading.alternative_dates import AlternativeDates
 from distinv.files.booking.orders.reading.days import may_be_same_order
 from distinv.files.booking.orders.reading.line_roles import status_question
 from distinv.files.booking.orders.reading.order import ORDERED, FileOrder
@@ -140,7 +140,7 @@ class ChangeCheck:
 
     ledger: BookedOrders
     table: Table
-    readings: OtherReadings
+    other_dates: AlternativeDates
 
     def objection(self, comparison: OrderComparison) -> OrderPlan | None:
         """Return a plan that asks about a changed order or leaves it out, or None to book it."""
@@ -185,9 +185,10 @@ class ChangeCheck:
         # A `void` line is a return that did not take place, so it does not make the order a sale.
         is_separate_return = order.rows.keys() - {"void"} == {"return"}
         if is_separate_return:
-            text = _other_return(comparison, self.readings)
+            text = _other_return(comparison, self.other_dates)
         else:
-            text = _other_sale(comparison, self.readings) or self._doubt_about_new_sale(comparison)
+            text = _other_sale(comparison, self.other_dates)
+            text = text or self._doubt_about_new_sale(comparison)
         return None if text is None else _Difference(text)
 
     def _doubt_about_new_sale(self, comparison: OrderComparison) -> Message | None:
@@ -293,7 +294,7 @@ def _booked_days(movements: Sequence[BookedOperation], rows: Sequence[ImportRow]
     return days
 
 
-def _other_sale(comparison: OrderComparison, readings: OtherReadings) -> Message | None:
+def _other_sale(comparison: OrderComparison, other_dates: AlternativeDates) -> Message | None:
     """Say how the order's booked sale or reservation differs in its lines or its time."""
     reference = comparison.order.reference
     # `sold` excludes reserved units, so an order that is only reserved has "other lines" too.
@@ -317,14 +318,14 @@ def _other_sale(comparison: OrderComparison, readings: OtherReadings) -> Message
         return None
     if any(comparison.order.may_have_left_at(sale.happened_us) for sale in sales):
         return None
-    if _is_other_time(comparison.order, sales, readings):
+    if _is_other_time(comparison.order, sales, other_dates):
         return Message(
             "order {reference!r} was already booked with another time", reference=reference
         )
     return None
 
 
-def _other_return(comparison: OrderComparison, readings: OtherReadings) -> Message | None:
+def _other_return(comparison: OrderComparison, other_dates: AlternativeDates) -> Message | None:
     """Say how a return differs from one that is booked under the same reference.
 
     The second return may or may not include the first, so neither reading is safe.
@@ -339,7 +340,7 @@ def _other_return(comparison: OrderComparison, readings: OtherReadings) -> Messa
     )
     if is_half_booked and not has_other_quantity:
         return None
-    if _is_other_time(order, booked.returned_by, readings):
+    if _is_other_time(order, booked.returned_by, other_dates):
         return Message(
             "order {reference!r} already has a return with another time; a further return needs a "
             "reference of its own",
@@ -359,7 +360,7 @@ def _other_return(comparison: OrderComparison, readings: OtherReadings) -> Messa
 
 
 def _is_other_time(
-    order: FileOrder, booked: Sequence[BookedOperation], readings: OtherReadings
+    order: FileOrder, booked: Sequence[BookedOperation], other_dates: AlternativeDates
 ) -> bool:
     """Return whether no booked movement fits the order's time. A missing time fits any other.
 
@@ -372,7 +373,7 @@ def _is_other_time(
     other_times_us = {line.occurred_us for movement in booked for line in movement.other_times}
     if None in times_us or order.occurred_us in times_us | other_times_us:
         return False
-    return not readings.give_any(order, filter(None, times_us))
+    return not other_dates.give_any(order, filter(None, times_us))
 
 
 def contradiction(comparison: OrderComparison) -> Question | None:

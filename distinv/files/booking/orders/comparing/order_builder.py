@@ -32,7 +32,7 @@ from distinv.files.booking.orders.reading.order import (
     FileOrder,
     earliest_time,
 )
-from distinv.files.booking.orders.reading.repeated_lines import Repetitions
+from distinv.files.booking.orders.reading.repeated_lines import RepeatedLines
 from distinv.files.booking.stock.kits import rows_of_parts
 from distinv.files.booking.stock.names import Names
 from distinv.files.formats.cell_formats import is_total
@@ -88,7 +88,7 @@ class OrderBuilder:
         verdicts = self._add_lines(order, rows)
         if len(rows) > 1 and any(row.sku in self._names.kits for row in rows):
             booked = {sku for sku, _ in self._ledger.levels_of(reference)}
-            Repetitions(self._first_pass, order, verdicts).settle_kits(self._names.kits, booked)
+            RepeatedLines(self._first_pass, order, verdicts).settle_kits(self._names.kits, booked)
         self._refunds.ask(order)
         has_equal_statuses = len({row.status for row in rows}) <= 1
         if has_equal_statuses and order.is_plain_sale and not order.emptied:  # The usual case.
@@ -101,13 +101,13 @@ class OrderBuilder:
             order.cancelled_us = self._first_pass.cancelled_us.get(reference)
             listed = [*order.of("cancelled"), *self._first_pass.emptied.get(reference, ())]
             order.voided_lines = {row.line for row in listed if self._statuses.judge(row).is_voided}
-        repetitions = Repetitions(self._first_pass, order, verdicts)
+        repeated = RepeatedLines(self._first_pass, order, verdicts)
         # Only lines with different statuses can be a log, which lists one mug as both "paid" and
         # "shipped".
         if not has_equal_statuses:
-            repetitions.settle_repeated_lines()
+            repeated.settle_repeated_lines()
         if order.of("returned", "cancelled"):
-            repetitions.settle_undoing_lines()
+            repeated.settle_undoing_lines()
         if not order.is_plain_sale:
             order.drop_reasons_of_returns()
         self._unlisted.keep_if_emptied(order)

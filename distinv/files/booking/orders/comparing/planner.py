@@ -29,8 +29,8 @@ from distinv.files.booking.orders.comparing.order_plan import OrderPlan
 from distinv.files.booking.orders.comparing.reserving import Reserver
 from distinv.files.booking.orders.comparing.restocking import Restocking
 from distinv.files.booking.orders.comparing.return_dates import date_returns
-from distinv.files.booking.orders.comparing.returned_goods import CameBack
-from distinv.files.booking.orders.reading.alternative_dates import OtherReadings
+from distinv.files.booking.orders.comparing.returned_goods import ReturnedGoods
+from distinv.files.booking.orders.reading.alternative_dates import AlternativeDates
 from distinv.files.booking.orders.reading.line_roles import Role
 from distinv.files.booking.orders.reading.order import ORDERED, UNSOLD, FileOrder, undated
 from distinv.files.questions import answer
@@ -51,11 +51,11 @@ class Planner:
         ledger: BookedOrders,
         table: Table,
         restocking: Restocking,
-        came_back: CameBack,
+        returned_goods: ReturnedGoods,
         reserver: Reserver,
         import_id: str,
     ) -> None:
-        self._came_back = came_back
+        self._returned_goods = returned_goods
         self._reserver = reserver
         self._import_id = import_id
         self._restocking = restocking
@@ -65,7 +65,7 @@ class Planner:
         has_numbers = bool(table.heading_for("reference"))
         self._is_unnumbered = bool(table.options.unnumbered_sales) and not has_numbers
         self._archive = ArchiveCheck(ledger, table.options)
-        self._changes = ChangeCheck(ledger, table, OtherReadings(table))
+        self._changes = ChangeCheck(ledger, table, AlternativeDates(table))
 
     def fill_in(self, order: FileOrder) -> list[int]:
         """Give the order's emptied lines the units that were sold, and return those lines.
@@ -165,7 +165,7 @@ class Planner:
             return False
         if self._ledger.has(order.reference) or self._ledger.respellings(order.reference):
             return False
-        return not self._archive.is_unknown(order) and not self._came_back.rows_to_sell(order)
+        return not self._archive.is_unknown(order) and not self._returned_goods.rows_to_sell(order)
 
     def plan(self, order: FileOrder, balances: dict[str, OrderBalance]) -> OrderPlan:
         """Plan an order, unless it needs an answer or is to be left out.
@@ -191,18 +191,18 @@ class Planner:
         if question := contradiction(comparison):
             return OrderPlan(question=question)
         plan = _plan_sale(comparison)
-        _plan_departure(plan, comparison, self._came_back.rows_to_sell(order))
+        _plan_departure(plan, comparison, self._returned_goods.rows_to_sell(order))
         self._reserver.divide(plan, comparison)
         if plan.sale:
             comparison.booked.reversible[PLANNED_SEQ] = units_of(plan.sale)
         self._plan_goods_back(plan, comparison, balances)
-        self._came_back.apply_answers(order, plan, comparison.booked)
+        self._returned_goods.apply_answers(order, plan, comparison.booked)
         self._reserver.convert(plan, comparison)
         self._restocking.adapt(order, plan)
         # Staff count all goods that wait, so a count since a voided shipment needs no adapting.
         self._reserver.reserve_again(plan, comparison)
-        self._came_back.ask_if_put_back(order, plan, comparison.booked)
-        since_us = self._came_back.earliest_return_us(order)
+        self._returned_goods.ask_if_put_back(order, plan, comparison.booked)
+        since_us = self._returned_goods.earliest_return_us(order)
         date_returns(order, plan, self._ledger, self._spans, self._import_id, since_us)
         return plan
 

@@ -59,7 +59,7 @@ class _Addition(NamedTuple):
     kind: str
 
 
-class CameBack:
+class ReturnedGoods:
     """Applies the option `came_back` to the plans of orders, or gives them a question."""
 
     def __init__(

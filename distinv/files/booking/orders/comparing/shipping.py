@@ -1,9 +1,9 @@
 """Decide for each sold line whether its goods still wait, or else in which span they have left.
 
 The date of an order is not its shipping time. Goods leave at their shipping date, or else between
-their last sighting and now. If the option `times` chooses the order's date, they are booked at the
-start of that span. Only in a file without any sign of shipping, such as a till's, do the rows keep
-their own times.
+the time when they were last seen waiting and now. If the option `times` chooses the order's date,
+they are booked at the start of that span. Only in a file without any sign of shipping, such as a
+till's, do the rows keep their own times.
 """
 
 from collections.abc import Iterator, Sequence
@@ -108,7 +108,7 @@ class Shipping:
         """When the source's previous file was exported, as far as its waiting orders tell."""
         memos = [order.memo for order in self._ledger.waiting.values()]
         times_us = [
-            min(memo.seen_us, memo.listed_us)  # A count can be a later sighting than any file.
+            min(memo.seen_us, memo.listed_us)  # A count can show them later than any file.
             for memo in memos
             if memo.source == self.source and not self._table.digest.startswith(memo.file)
         ]
@@ -150,7 +150,7 @@ class Shipping:
         if "sold" in order.rows and "return" in order.rows:
             order.rows["sold"] = list(self._without_refunded(order))
         role: Role
-        for role in ("cancelled", "returned"):  # `came_back` may have to book their departure.
+        for role in ("cancelled", "returned"):  # `returned_goods` may book their departure.
             if role in order.rows and order.is_placed:
                 order.rows[role] = [self._placed(order, row, reserved) for row in order.rows[role]]
 

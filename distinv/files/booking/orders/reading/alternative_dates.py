@@ -13,7 +13,7 @@ from distinv.files.reading.rows.spans import DAY_US
 from distinv.files.reading.rows.table import Table
 
 
-class OtherReadings:
+class AlternativeDates:
     """The times in all columns that the option `times` names. They are read on first use."""
 
     def __init__(self, table: Table) -> None:

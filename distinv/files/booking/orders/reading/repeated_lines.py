@@ -33,7 +33,7 @@ _Listing: TypeAlias = list[ImportRow]
 
 
 @frozen
-class Repetitions:
+class RepeatedLines:
     first_pass: OrderPass
     order: FileOrder
     verdicts: Mapping[int, Verdict]

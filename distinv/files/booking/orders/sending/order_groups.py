@@ -1,4 +1,4 @@
-"""Divide the orders that change earlier bookings into waves, whose orders are booked together.
+"""Divide the orders that change earlier bookings into groups, whose orders are booked together.
 
 The stock must end as if the orders were booked one by one, which is what the preview simulates. An
 order therefore waits for those that concern the same sale, and for returned goods that it may need.
@@ -39,11 +39,11 @@ async def scarce_skus(backend: Backend, plans: Sequence[OrderPlan]) -> set[str]:
     return scarce
 
 
-def in_waves(
+def independent_groups(
     planned: Sequence[tuple[FileOrder, OrderPlan]], scarce: Set[str]
 ) -> list[list[FileOrder]]:
-    """Put each order into the earliest wave that follows all that it depends on."""
-    waves: list[list[FileOrder]] = []
+    """Put each order into the earliest group that follows all that it depends on."""
+    groups: list[list[FileOrder]] = []
     earliest_by_reference: Counter[str] = Counter()
     earliest_by_sku: Counter[str] = Counter()
     for order, plan in planned:
@@ -51,14 +51,14 @@ def in_waves(
         needed = {row.sku for row in plan.sale if row.sku in scarce}
         bounds = [earliest_by_reference[reference] for reference in references]
         bounds += [earliest_by_sku[sku] for sku in needed]
-        wave = max(bounds)
-        if wave == len(waves):
-            waves.append([])
-        waves[wave].append(order)
+        group = max(bounds)
+        if group == len(groups):
+            groups.append([])
+        groups[group].append(order)
         for reference in references:
-            earliest_by_reference[reference] = wave + 1
+            earliest_by_reference[reference] = group + 1
         for sku in needed:
-            earliest_by_sku[sku] = wave  # A later sale must not take these units first.
+            earliest_by_sku[sku] = group  # A later sale must not take these units first.
         for back in plan.back:
-            earliest_by_sku[back.sku] = max(earliest_by_sku[back.sku], wave + 1)
-    return waves
+            earliest_by_sku[back.sku] = max(earliest_by_sku[back.sku], group + 1)
+    return groups

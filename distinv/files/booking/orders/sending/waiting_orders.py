@@ -28,7 +28,7 @@ from distinv.inventory.protocol.commands import Metadata
 from distinv.inventory.protocol.level_key import LevelKey
 from distinv.model import Question
 
-RECORDS_SIGHTINGS = Message(
+RECORDS_STILL_WAITING = Message(
     "the orders that still wait are recorded as seen, so that fewer questions follow a count"
 )
 """The note of an import that has memos to write, even if none of its lines is applied."""
@@ -37,7 +37,7 @@ _MEMOS_MAX = 100
 _CHANGED_MEANWHILE = (IdempotencyKeyReused, QuantityExceeded, ReservationClosed, StaleVersion)
 
 
-class Sightings:
+class WaitingOrderReview:
     """Call `note` for each settled order and then `plan_absent`, and `send` before the orders."""
 
     def __init__(self, backend: Backend, job: OrderImport, table: Table) -> None:
@@ -61,7 +61,7 @@ class Sightings:
         if not self._may_change(order):
             return
         self._memos.append((order, memo))
-        self._job.first_pass.notes[RECORDS_SIGHTINGS] = None
+        self._job.first_pass.notes[RECORDS_STILL_WAITING] = None
 
     def _may_change(self, order: WaitingOrder) -> bool:
         """An order at a location that the credential lacks is left to another importer."""
