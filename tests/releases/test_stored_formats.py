@@ -4,6 +4,7 @@ A round trip cannot notice a change that affects both the writer and the reader.
 """
 
 import tomllib
+from pathlib import Path
 
 import msgspec
 
@@ -48,6 +49,17 @@ decimal = "."
 "columns.Item no." = "sku"
 """
 
+LAYOUT_WITH_FREE_TEXT = """
+kind = "set"
+format = "csv"
+free_text = ["Town"]
+
+[columns]
+"Item no." = "sku"
+"Stock" = "on_hand"
+"Town" = "ignore"
+"""
+
 
 def test_state_row_keeps_the_field_positions_of_schema_7() -> None:
     released = tuple(STATE_OF_SCHEMA_7.split())
@@ -78,9 +90,22 @@ def test_staged_balances_are_stored_as_in_schema_7() -> None:
 
 def test_layout_of_0_5_keeps_its_settings_decisions_and_guesses() -> None:
     layout = Layout.from_toml(LAYOUT_OF_0_5)
-    assert tomllib.loads(layout.to_toml()) == tomllib.loads(LAYOUT_OF_0_5)
+    settings = tomllib.loads(LAYOUT_OF_0_5)
+    del settings["free_text"]  # It had no effect.
+    assert tomllib.loads(layout.to_toml()) == settings
     assert set(filter(layout.is_decision, layout.entries())) == {"sheet", "decimal"}
     assert set(filter(layout.is_guess, layout.entries())) == {"columns.Item no."}
+
+
+def test_saved_layout_with_free_text_still_imports_a_file(tmp_path: Path) -> None:
+    layout = tmp_path / "layout.toml"
+    layout.write_text(LAYOUT_WITH_FREE_TEXT)
+    stock_list = tmp_path / "stock.csv"
+    stock_list.write_text("Item no.,Stock,Town\nMUG,5,Leeds\n")
+    with InventoryStore() as store:
+        store.put_item("MUG")
+        store.import_file(stock_list, kind="set", layout=layout)
+        assert store.level("MUG").on_hand == 5
 
 
 def test_page_looks_for_layouts_in_the_folders_of_0_5() -> None:

@@ -48,9 +48,7 @@ class Job:
 
     def forget_origins(self) -> None:
         """Reduce the layout to the fields that release 0.4.0 saved."""
-        self.layout = evolve(
-            self.layout, guessed={}, decided=(), titles={}, other_sheets=(), free_text=()
-        )
+        self.layout = evolve(self.layout, guessed={}, decided=(), titles={}, other_sheets=())
 
 
 @pytest.fixture
