@@ -13,7 +13,14 @@ from distinv.api.history.names import RETURNED
 from distinv.api.history.reading import command_pages, read_command, seqs_since
 from distinv.api.sending import send
 from distinv.api.timed_backend import TimedBackend
-from distinv.errors import DistinvError, OutcomeUnknown, StoreDamaged, Unavailable, UnknownCount
+from distinv.errors import (
+    DistinvError,
+    InvalidRequest,
+    OutcomeUnknown,
+    StoreDamaged,
+    Unavailable,
+    UnknownCount,
+)
 from distinv.inventory.protocol.commands import Reverse, ReverseLines, SetOnHand
 from distinv.inventory.protocol.level_key import LevelKey
 from distinv.inventory.protocol.operations.stocktakes import AnyApplyCount
@@ -144,10 +151,10 @@ async def _check_reversal(
         return  # The goods move now, whenever the row's goods have moved.
     if sku:
         backend = backend.cluster_of(sku)
-    if backend.is_partitioned:
-        return  # The command will be rejected, because each partition has its own seqs.
     try:
         command = await read_command(backend, reversal.seq, containing=_SPAN_FACT)
+    except InvalidRequest:
+        return  # A seq alone names no partition. The reversal is refused too, with better advice.
     except StoreDamaged:
         return  # The reversal needs the same record, and its error says that it had no effect.
     if command is None or not any(_SPAN_FACT in effect.about.note for effect in command.operations):

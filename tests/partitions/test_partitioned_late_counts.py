@@ -30,3 +30,11 @@ async def test_set_on_hand_asks_about_an_undated_delivery(tmp_path: Path) -> Non
             assert await shop.available(sku) == before
             with pytest.raises(InvalidRequest, match="undo_import"):
                 await shop.partition(sku).reverse(delivery.seq)
+
+
+@in_real_time
+async def test_reversal_by_seq_is_refused_with_advice_about_reversals() -> None:
+    async with stocked() as (shop, _):
+        (delivery,) = await shop.ledger(sku=A, newest_first=True, limit=1)
+        with pytest.raises(InvalidRequest, match=r"call \.partition\(sku\)\.reverse\(seq\)"):
+            await shop.reverse(delivery.seq)
