@@ -26,6 +26,7 @@ from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.check import problems
 from distinv.inventory.protocol import query_results
 from distinv.inventory.protocol.history import Effect
+from distinv.inventory.protocol.outcomes import LevelRow
 from distinv.model import Change, Progress
 from distinv.testing.virtual_hosts import Server
 from distinv.testing.virtual_network import VirtualNetwork
@@ -447,3 +448,10 @@ def test_fuzz_targets_do_not_report_correct_behavior_as_failure() -> None:
     assert tickets.feed(tickets._examples[-1] + b"\0") == "BadDatagram"
     later = encode_batch([ClusterSettings(2, (Limit(500, 1),))])
     assert TARGETS["entries"].make(0).feed(later) == "taken"
+
+
+def test_level_with_units_in_transit_but_none_incoming_survives_encoding() -> None:
+    """No store has such a level, but a client can decode one."""
+    level = LevelRow("MUG", "main", 7, 0, 0, 1, in_transit=5)
+    result = query_results.Levels(104, (level,), None)
+    assert query_results.decode_query_result(query_results.encode_query_result(result)) == result
