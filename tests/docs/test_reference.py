@@ -12,7 +12,7 @@ from documents import DOCS, documented_blocks, table
 import distinv
 from distinv import errors
 from distinv.files.reading.rows.import_rows import FILE_KINDS, kind_of
-from distinv.inventory.database import schema
+from distinv.inventory.database.declarations import DECLARATIONS
 from distinv.inventory.protocol import commands, queries
 from distinv.plugins import hookspecs
 from distinv.wire import batch, frame, messages
@@ -59,8 +59,7 @@ def test_tag_tables_list_every_struct(headings: tuple[str, ...], union: object) 
 def test_schema_table_lists_every_table() -> None:
     rows = table(DOCS / "extend/storage.md", ("Table", "Since", "Content"))
     documented = [name for row in rows for name in re.findall(r"\w+", row["Table"])]
-    in_source = re.findall(r"CREATE TABLE (\w+)", inspect.getsource(schema))
-    assert sorted(documented) == sorted(in_source)
+    assert sorted(documented) == sorted(["state", *DECLARATIONS])
 
 
 def test_header_table_adds_up_to_the_header_size() -> None:
