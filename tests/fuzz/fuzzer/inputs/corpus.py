@@ -175,6 +175,7 @@ def work() -> list[Call[Any]]:
         calls.purchase({"apple": 3}, location="stall", occurred_at=_LONG_AGO, happened=True),
         calls.receive({"apple": 1}, location="stall", late="apply", happened=True),
         calls.transfer({"apple": 1}, "stall", "main", happened=True),
+        calls.set_reorder_point("apple", 1, location="stall", up_to=6),
         calls.put_item("crate", components={"apple": 2}),
         *(calls.receive({"apple": 1}) for _ in range(10)),
     ]
