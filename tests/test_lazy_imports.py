@@ -139,3 +139,24 @@ def test_server_clients_api_and_page_work_with_lazy_imports(tmp_path):
     lazy = run_python(tmp_path / "lazy", "-c", CLUSTER)
     assert lazy.startswith("3\n")
     assert lazy == run_python(tmp_path / "eager", "-c", CLUSTER, mode="normal")
+
+
+WITHOUT_LIBRARY = """
+import sys
+import anyio
+from distinv import ConfigError
+from distinv.plugins.builtin import distinv_logs
+
+sys.modules[sys.argv[2]] = None
+try:
+    anyio.run(distinv_logs()[sys.argv[1]], None)
+except ConfigError as error:
+    print(error)
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("extra", "library"), [("postgresql", "psycopg"), ("nats", "nats")])
+def test_missing_extra_of_a_log_is_named_with_lazy_imports(tmp_path, extra, library):
+    advice = run_python(tmp_path, "-c", WITHOUT_LIBRARY, extra, library)
+    assert f"pip install 'distinv[{extra}]'" in advice

@@ -74,8 +74,9 @@ def distinv_storages() -> Mapping[str, StorageFactory]:
 
 @hookimpl
 def distinv_logs() -> Mapping[str, LogFactory]:
-    postgresql = partial(_open_log, "postgresql")
-    return {"postgresql": postgresql, "postgres": postgresql, "nats": partial(_open_log, "nats")}
+    postgresql = partial(_open_log, "postgresql", "psycopg")
+    nats = partial(_open_log, "nats", "nats")
+    return {"postgresql": postgresql, "postgres": postgresql, "nats": nats}
 
 
 async def _open_udp(context: TransportContext) -> Transport:
@@ -99,8 +100,9 @@ async def _open_tcp(context: TransportContext) -> Transport:
     return await open_tcp(context)
 
 
-async def _open_log(extra: str, context: LogContext) -> SharedLog:
+async def _open_log(extra: str, library: str, context: LogContext) -> SharedLog:
     try:
+        import_module(library)  # With lazy imports, the next line would not load the library.
         module = import_module(f"distinv.sharedlog.{extra}")
     except ImportError as error:
         raise ConfigError(f"{error}: pip install 'distinv[{extra}]'") from None

@@ -60,7 +60,7 @@ class Request(BaseMessage, frozen=True, tag=52):
     The leader uses it to reject keys that have just been dropped.
     """
     unused: bool = False
-    """No new field may take this position: release 3.0 rejects a request in which it is true."""
+    """No new field may take this position: release 3.0 rejects a command in which it is true."""
 
 
 class Reply(BaseMessage, frozen=True, tag=53):
