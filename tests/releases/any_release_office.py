@@ -1,4 +1,4 @@
-"""A shop's program of any release from 2.0 on, which does a round of work for each line of input.
+"""A shop's program of any release from 3.0 on, which does a round of work for each line of input.
 
 The arguments are the cluster's name, a server's address and a folder for files. Each round sells 2
 mugs, imports a delivery of 5 and an order for 1, and prints what every way of reading then shows.
@@ -32,7 +32,7 @@ def watched_stock(inventory: InventoryClient, last_seq: int) -> Counter[str]:
 
 def work(inventory: InventoryClient, live: LiveStock, folder: Path, number: int) -> dict:
     delivery = f"sku,quantity,reference\nMUG,5,DN-{number}\n"
-    import_text(inventory, folder / "delivery.csv", delivery, kind="receive")
+    import_text(inventory, folder / "delivery.csv", delivery, kind="receive", against="none")
     order = f"reference,sku,quantity,status\nW-{number},MUG,1,shipped\n"
     import_text(inventory, folder / "orders.csv", order, kind="orders")
     seq = inventory.ship({"MUG": 2}, reference=f"R-{number}").seq

@@ -23,6 +23,7 @@ from distinv.testing.simulator.faults.kinds import (
     Clog,
     Crash,
     Cut,
+    Depose,
     Eclipse,
     Fault,
     PowerCut,
@@ -62,13 +63,10 @@ TARGETED_PLANS = {
         duration_us=1_100 * MS,
     ),
     "read-unconfirmed": calm_plan(
-        Crash(550 * MS, "leader", 5 * MS),
-        Crash(1_100 * MS, "leader", 5 * MS),
+        Depose(550 * MS, is_witness_cut_off=False, for_us=700 * MS),
         clients=2,
-        callers=3,
-        think_us=200 * MS,
-        sync_us=2 * MS,
-        duration_us=1_600 * MS,
+        think_us=50 * MS,
+        duration_us=1_500 * MS,
     ),
     "retry-applied-twice": calm_plan(
         Clog(550 * MS, "leader", "client-0", 1_500 * MS), servers=1, duration_us=1_200 * MS
@@ -181,9 +179,7 @@ def test_simulator_detects_injected_bug(bug: str) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    "bug", [CANARY, "read-unconfirmed", "retry-applied-twice", "expired-by-own-clock"]
-)
+@pytest.mark.parametrize("bug", [CANARY, "retry-applied-twice", "expired-by-own-clock"])
 @pytest.mark.sampled
 def test_random_plans_detect_injected_bug(bug: str) -> None:
     with INJECTED_BUGS[bug]():
@@ -191,15 +187,17 @@ def test_random_plans_detect_injected_bug(bug: str) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("bug", ["stale-witness-trusted", "read-unconfirmed"])
 @pytest.mark.sampled
-def test_random_plans_detect_a_stale_witness() -> None:
+def test_random_plans_detect_a_stale_read(bug: str) -> None:
+    """Only the later seeds let a client read from a deposed leader."""
     plans = ((seed, draw_plan(seed)) for seed in range(LATER_SEEDS, LATER_SEEDS + 3_000))
     likely = (
         seed
         for seed, plan in plans
         if plan.servers == 3 and plan.loss <= 0.01 and "Depose" in kinds_of(plan.faults)
     )
-    with INJECTED_BUGS["stale-witness-trusted"]():
+    with INJECTED_BUGS[bug]():
         assert any("stale read" in simulate(seed).failure for seed in likely)
 
 
@@ -344,7 +342,7 @@ def test_small_seed_numbers_do_not_generate_the_newer_kinds_of_fault() -> None:
     """New fault kinds must not change the runs of low seeds, which regression tests rely on."""
     kinds = kinds_of(fault for seed in range(300) for fault in draw_plan(seed).faults)
     newer = {"Move", "Ahead", "Damage", "LoseWrite", "Revoke", "ChangeKey", "Switch", "SlowCommand"}
-    newer |= {"Backlog", "Split", "Depose"}
+    newer |= {"Backlog", "Split", "Depose", "WrongReport"}
     assert kinds == set(KINDS) - newer
 
 

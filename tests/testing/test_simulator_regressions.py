@@ -214,6 +214,7 @@ def test_relay_publishes_no_snapshot_of_a_store_that_became_suspect(
     before = relay._snapshots.latest
     with monkeypatch.context() as patch:
         patch.setattr(Relay, "must_hold_log", True)
+        let_pass(run, 50 * MS)  # The copy must be finished, or its own check finds the damage.
         assert saver.damage("diverge")
         wait(run, lambda: relay.is_suspect)
         if is_repaired:

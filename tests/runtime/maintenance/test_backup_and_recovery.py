@@ -3,8 +3,10 @@
 import errno
 import os
 import shutil
+import sqlite3
 import threading
 from collections.abc import Callable
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -358,8 +360,13 @@ async def test_backup_of_a_damaged_store_fails(tmp_path: Path) -> None:
     shop, node = FileCluster(tmp_path, expect=1), tmp_path / "node-0"
     await make_lagging_store(shop, node)
     store = node / "store.sqlite3"
+    with closing(sqlite3.connect(store)) as database:
+        (page,) = database.execute(
+            "SELECT rootpage FROM sqlite_master WHERE name = 'items'"
+        ).fetchone()
+    start = (page - 1) * 4096
     data = bytearray(store.read_bytes())
-    data[2 * 4096 + 8 : 2 * 4096 + 40] = b"\xff" * 32
+    data[start + 8 : start + 40] = b"\xff" * 32
     store.write_bytes(data)
     with pytest.raises(StorageError, match="is damaged and cannot be backed up"):
         back_up(node, tmp_path / "backup")
