@@ -32,7 +32,8 @@ def watched_stock(inventory: InventoryClient, last_seq: int) -> Counter[str]:
 
 def work(inventory: InventoryClient, live: LiveStock, folder: Path, number: int) -> dict:
     delivery = f"sku,quantity,reference\nMUG,5,DN-{number}\n"
-    import_text(inventory, folder / "delivery.csv", delivery, kind="receive", against="none")
+    answers = {"against": "none", "import_id": f"DN-{number}"}
+    import_text(inventory, folder / "delivery.csv", delivery, kind="receive", **answers)
     order = f"reference,sku,quantity,status\nW-{number},MUG,1,shipped\n"
     import_text(inventory, folder / "orders.csv", order, kind="orders")
     seq = inventory.ship({"MUG": 2}, reference=f"R-{number}").seq

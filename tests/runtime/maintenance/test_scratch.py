@@ -27,7 +27,8 @@ pytestmark = pytest.mark.anyio
 PAUSING = """
 import sys
 from pathlib import Path
-from distinv._util import progress, scratch
+from distinv._util.disk import scratch
+from distinv._util.long_work import progress
 
 def pause(*_):
     paths = Path().glob(".distinv-scratch-*/**/*")
