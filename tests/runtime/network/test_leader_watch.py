@@ -1,4 +1,4 @@
-"""What a running follower does with the reports of its transport, whether right or wrong."""
+"""The reactions of a running follower to right and wrong reports of its transport."""
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
