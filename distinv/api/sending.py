@@ -40,6 +40,12 @@ async def send[T](backend: Backend, call: Call[T], timeout: Timeout) -> T:
     return value
 
 
+async def send_record(backend: Backend, call: Call[Receipt], timeout: Timeout) -> Receipt:
+    """Like `send`, for `expect` and `dispatch`, whose builders allow a missing reference."""
+    commands.check_operation(call.operations[0])
+    return await send(backend, call, timeout)
+
+
 async def _refreshed(
     backend: Backend, call: Call[Any], replayed: Reservation | Count, timeout: Timeout
 ) -> Reservation | Count:

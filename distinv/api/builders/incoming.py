@@ -3,6 +3,7 @@
 from datetime import date, datetime
 from typing import Literal, Unpack
 
+from attrs import evolve
 from msgspec.structs import replace
 
 from distinv.api.arguments import as_happened, flag, metadata_of, rows_of, text, text_id
@@ -46,7 +47,7 @@ def expect(
     """
     terms = text(location), text(supplier), _day(due), flag("update", update)
     operation = commands.Expect(rows_of(lines), *terms, metadata_of(options))
-    return call_of(operation, options, receipt_of)
+    return _call_of_record(operation, options)
 
 
 def dispatch(
@@ -76,7 +77,7 @@ def dispatch(
     """
     about = as_happened(metadata_of(options), happened)
     operation = commands.Dispatch(rows_of(lines), text(source), text(destination), _day(due), about)
-    return call_of(operation, options, receipt_of)
+    return _call_of_record(operation, options)
 
 
 def close_incoming(
@@ -110,6 +111,13 @@ def close_incoming(
     else:
         raise InvalidRequest(f"goods must be 'lost' or 'returned', not {goods!r:.60}.")
     return call_of(operation, options, receipt_of)
+
+
+def _call_of_record(operation: commands.Operation, options: CommandOptions) -> Call[Receipt]:
+    """Like `call_of`, but leave the reference to `execute` or `send_record` if it is missing."""
+    about = replace(operation.about, reference=operation.about.reference or "placeholder")
+    call = call_of(replace(operation, about=about), options, receipt_of)
+    return evolve(call, operations=(operation,))
 
 
 def _day(due: date | None) -> int | None:

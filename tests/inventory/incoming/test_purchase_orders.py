@@ -137,6 +137,26 @@ def test_unknown_record_is_reported(shop):
         shop.receive({"POT": 1}, against="PO-7")
 
 
+def test_execute_gives_its_reference_to_a_new_record(shop):
+    shop.execute([calls.put_item("LID"), calls.expect({"LID": 5})], reference="PO-7")
+    own = calls.expect({"POT": 1}, reference="PO-8")
+    shop.execute([calls.dispatch({"MUG": 2}, "main", "berlin"), own], reference="truck")
+    assert lines_of(shop, "PO-7") == {"LID": (5, 0, 5)}
+    assert lines_of(shop, "PO-8") == {"POT": (1, 0, 1)}
+    assert lines_of(shop, "truck") == {"MUG": (2, 0, 2)}
+
+
+def test_record_without_any_reference_is_not_sent(shop):
+    seq = shop.seq
+    with pytest.raises(InvalidRequest, match="needs a reference"):
+        shop.execute([calls.expect({"POT": 1})])
+    with pytest.raises(InvalidRequest, match="needs a reference"):
+        shop.expect({"POT": 1})
+    with pytest.raises(InvalidRequest, match="needs a reference"):
+        shop.dispatch({"MUG": 1}, "main", "berlin")
+    assert shop.seq == seq
+
+
 def test_invalid_arguments_are_refused(shop):
     with pytest.raises(InvalidRequest, match="needs a reference"):
         shop.expect({"POT": 1})
