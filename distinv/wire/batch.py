@@ -36,6 +36,7 @@ class SessionCommand(msgspec.Struct, frozen=True, array_like=True, tag=2):
 
     has_credential: ClassVar[bool] = False
     knows_kits: ClassVar[bool] = True
+    books_once: ClassVar[bool] = False
 
 
 class CredentialCommand(SessionCommand, frozen=True, tag=9):
@@ -58,6 +59,18 @@ class OlderClientCommand(SessionCommand, frozen=True, tag=10):
 
 class OlderCredentialCommand(OlderClientCommand, frozen=True, tag=11):
     """An `OlderClientCommand` from the holder of a credential."""
+
+    has_credential: ClassVar[bool] = True
+
+
+class CheckedCommand(SessionCommand, frozen=True, tag=12):
+    """A command whose client can answer the refusals of `Since.BOOKED_ONCE`, unlike one of 3.0."""
+
+    books_once: ClassVar[bool] = True
+
+
+class CheckedCredentialCommand(CheckedCommand, frozen=True, tag=13):
+    """A `CheckedCommand` from the holder of a credential."""
 
     has_credential: ClassVar[bool] = True
 
@@ -146,6 +159,8 @@ LogCommand: TypeAlias = (
     | CredentialCommand
     | OlderClientCommand
     | OlderCredentialCommand
+    | CheckedCommand
+    | CheckedCredentialCommand
     | CloseSession
     | ClusterSettings
     | Revocation

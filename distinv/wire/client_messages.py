@@ -61,6 +61,8 @@ class Request(BaseMessage, frozen=True, tag=52):
     """
     unused: bool = False
     """No new field may take this position: release 3.0 rejects a command in which it is true."""
+    is_of_release_3: bool = False
+    """In a forwarded request, whether the client speaks only protocol 11."""
 
 
 class Reply(BaseMessage, frozen=True, tag=53):

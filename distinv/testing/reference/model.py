@@ -29,6 +29,7 @@ from distinv.testing.reference.sourcing import only_source
 from distinv.testing.reference.state import PastLevels, State
 from distinv.testing.reference.stock import OVERWRITE
 from distinv.wire.key_lifetime import archivable_age_us, key_lifetime_us
+from distinv.wire.versions import Since
 
 __all__ = ["OPENING", "Operation", "ReferenceModel", "Result", "all_pages", "build", "plain"]
 
@@ -122,12 +123,14 @@ class ReferenceModel:
         *,
         has_credential: bool = False,
         knows_kits: bool = True,
+        books_once: bool = True,
     ) -> Result:
         """Apply the operations atomically. Every command gets a new seq, unless it is a retry."""
         credential = actor if has_credential else None
         if key in self._keys and self._keys[key].is_retried_by(operations, credential):
             return self._replay(self._keys[key].result, operations[-1])
         state = self._begin_command(operations, actor)
+        state.books_once = books_once and state.protocol >= Since.BOOKED_ONCE
         try:
             self._check_key(key)
             value = _run(state, operations, knows_kits=knows_kits)

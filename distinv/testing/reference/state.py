@@ -191,6 +191,8 @@ class State:
     seq: int = 0
     time_us: int = 0
     actor: str = ""
+    books_once: bool = False
+    """Whether the command meets the refusals of protocol 12, which a client of 3.0 does not."""
     items: dict[str, Row] = Factory(dict)
     locations: dict[str, Row] = Factory(
         lambda: {MAIN: {"name": MAIN, "sellable": True, "version": 0}}

@@ -18,7 +18,7 @@ from distinv.entry import (
 )
 from distinv.inventory.apply.machine import Applied, StateMachine
 from distinv.inventory.protocol.outcomes import Outcome, decode_outcome
-from distinv.wire.batch import CloseSession, LogCommand, OpenCommand, SessionCommand, encode_batch
+from distinv.wire.batch import CheckedCommand, CloseSession, LogCommand, OpenCommand, encode_batch
 from support.checked_store import DAY_US as DAY_US
 from support.checked_store import START_US as START_US
 from support.checked_store import CheckedStore as CheckedStore
@@ -65,7 +65,7 @@ class Log:
     ) -> Applied:
         """Apply one numbered command in its own entry. Empty bytes cancel the number."""
         data = command if isinstance(command, bytes) else command.encode()
-        (applied,) = self.append(SessionCommand(session, number, lowest, data))
+        (applied,) = self.append(CheckedCommand(session, number, lowest, data))
         return applied
 
     def replay(

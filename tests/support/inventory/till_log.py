@@ -17,7 +17,7 @@ from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol.commands import Kind
 from distinv.inventory.protocol.history import decode_effects
 from distinv.inventory.protocol.query_results import HistoryRow
-from distinv.wire.batch import ClusterSettings, SessionCommand
+from distinv.wire.batch import CheckedCommand, ClusterSettings
 from distinv.wire.shared_limits import encode_limits
 from distinv.wire.versions import NEWEST_PROTOCOL
 from support.inventory.archiving import archive_call
@@ -40,11 +40,11 @@ class TillLog(Log):
     def configure(self, protocol: int = NEWEST_PROTOCOL, **limits: Any) -> None:
         self.append(ClusterSettings(protocol, encode_limits(Limits(**limits), protocol)))
 
-    def numbered(self, call: Call[Any] | bytes) -> SessionCommand:
+    def numbered(self, call: Call[Any] | bytes) -> CheckedCommand:
         """Return the session's next command, which the caller must append."""
         self.number += 1
         data = call if isinstance(call, bytes) else call.encode()
-        return SessionCommand(self.session, self.number, 0, data)
+        return CheckedCommand(self.session, self.number, 0, data)
 
     def run[T](self, call: Call[T]) -> T:
         (applied,) = self.append(self.numbered(call))

@@ -164,6 +164,7 @@ class LogModel(ReferenceModel):
             actor=session.name,
             has_credential=command.has_credential,
             knows_kits=command.knows_kits,
+            books_once=command.books_once,
         )
         self.position = max(self.position, (self.state.seq, 0))
         self._note_changes()
