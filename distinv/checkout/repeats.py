@@ -101,8 +101,10 @@ def check_locations_agree(context: SettlementContext) -> None:
     stated = context.statement.shipped
     booked_at = {line.sku: line.location for line in without(order.shipped, stated)}
     unbooked = without(stated, order.shipped)
-    if not context.statement.rules.parcels_are_facts:
-        unbooked = without(unbooked, order.open_lines)  # Each location may ship its own part.
+    if context.statement.lines and not context.statement.rules.parcels_are_facts:
+        # Each location may ship its own part, because the order's lines limit the total. Without
+        # them, the reserved units may be those in whose place another location has sent goods.
+        unbooked = without(unbooked, order.open_lines)
     for line in unbooked:
         if line.sku in booked_at:
             error = ReservationClosed(
