@@ -1,5 +1,7 @@
 """A till whose past has changed: restores, new inventories, archives and older journals."""
 
+from datetime import timedelta
+
 import pytest
 from support.till_shop import DAY, HOUR
 
@@ -97,7 +99,7 @@ def test_reversed_sale_stays_reversed_with_an_older_journal(shop, till):
 
 
 @pytest.mark.slow
-def test_older_journal_finds_repeated_and_reused_numbers_in_the_ledger(shop, till, caplog):
+def test_older_journal_finds_repeated_and_reused_numbers_in_the_ledger(shop, till):
     copy = till.restart()
     sell(till, 1, MUG=2)
     sell(till, 2, MUG=3)
@@ -105,8 +107,40 @@ def test_older_journal_finds_repeated_and_reused_numbers_in_the_ledger(shop, til
     till.restart(copy)
     sell(till, 1, MUG=2)
     sell(till, 2, MUG=1)
-    assert (till.waiting(), shop.on_hand()) == ({"2": ("person", {"MUG": 1})}, 5)
-    assert "entered again over an hour later" in caplog.text
+    assert till.waiting() == {"1": ("person", {"MUG": 2}), "2": ("person", {"MUG": 1})}
+    assert shop.on_hand() == 5
+
+
+@pytest.mark.parametrize("decision", ["dismiss", "void"])
+@pytest.mark.parametrize(("method", "mugs"), [("sell", 8), ("take_back", 12)])
+def test_equal_receipt_of_another_day_waits_for_a_person(shop, till, method, mugs, decision):
+    copy = till.restart()
+    getattr(till, method)(1, {"MUG": 2})
+    till.sync()
+    shop.wait(3 * DAY)
+    till.restart(copy)
+    getattr(till, method)(1, {"MUG": 2})
+    assert not till.sync()
+    till.restart()
+    assert not till.sync()
+    (receipt,) = till.unbooked()
+    assert (receipt.waits_for, receipt.lines) == ("person", {"MUG": 2})
+    assert "over an hour" in receipt.reason
+    getattr(till, decision)(1)
+    assert till.sync()
+    assert shop.on_hand() == mugs
+
+
+def test_receipt_that_is_entered_again_with_its_time_is_a_retry(shop, till):
+    copy = till.restart()
+    till.sell(1, {"MUG": 2})
+    (receipt,) = till.unbooked()
+    till.sync()
+    shop.wait(3 * DAY)
+    till.restart(copy)
+    till.sell(1, {"MUG": 2}, occurred_at=receipt.at + timedelta(minutes=59))
+    assert till.sync()
+    assert shop.on_hand() == 8
 
 
 def test_older_journal_does_not_book_an_archived_receipt_again(shop, till):
@@ -165,7 +199,7 @@ def test_journal_that_lacks_receipts_checks_every_number(shop, till, is_lost):
     till.restart()
     sell(till, 2, MUG=1)
     sell(till, 1, MUG=2)
-    assert (till.waiting(), shop.on_hand()) == ({}, 7)
+    assert (till.waiting(), shop.on_hand()) == ({"1": ("person", {"MUG": 2})}, 7)
 
 
 @pytest.mark.slow
@@ -192,7 +226,8 @@ def test_older_journal_checks_receipts_that_are_repeated_before_it_connects(shop
     till.restart(copy)
     till.sell(2, {"MUG": 1})
     till.sell(1, {"MUG": 2})
-    assert till.sync()
+    till.sync()
+    assert till.waiting() == {"1": ("person", {"MUG": 2})}
     assert shop.on_hand() == 7
 
 
@@ -264,7 +299,7 @@ def test_repeated_receipt_is_found_deep_in_the_ledger(shop, till, monkeypatch, i
     till.restart()
     sell(till, 2, MUG=1)
     sell(till, 1, MUG=2)
-    assert (till.waiting(), shop.on_hand()) == ({}, 7)
+    assert (till.waiting(), shop.on_hand()) == ({"1": ("person", {"MUG": 2})}, 7)
 
 
 @pytest.mark.slow
@@ -278,7 +313,7 @@ def test_older_journal_finds_a_repeated_receipt_in_a_new_inventory(shop, till):
     till.restart(copy)
     sell(till, 3, MUG=1)
     sell(till, 2, MUG=2)
-    assert (till.waiting(), shop.on_hand()) == ({}, 6)
+    assert (till.waiting(), shop.on_hand()) == ({"2": ("person", {"MUG": 2})}, 6)
 
 
 @pytest.mark.slow
