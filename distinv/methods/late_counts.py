@@ -1,7 +1,7 @@
 """Send the commands whose result depends on which side of a count imported goods have moved.
 
 The importer books a row at the end of its span; see `files.booking.counts.back_dated`. This module
-loads the importer only once the ledger shows a row with a span.
+loads the importer only once the ledger shows an imported row.
 """
 
 from distinv.api import query_builders
@@ -30,6 +30,8 @@ from distinv.model import Receipt
 _REVERSALS = Reverse, ReverseLines
 _SPAN_FACT = " since_us="
 """Part of the note of each imported row that has a span; see `files.booking.history.marks`."""
+_IMPORT_MARK = "import "
+"""Part of the note of every imported row."""
 
 
 async def send_checked(backend: Backend, call: Call[Receipt], timeout: Timeout) -> Receipt:
@@ -152,12 +154,12 @@ async def _check_reversal(
     if sku:
         backend = backend.cluster_of(sku)
     try:
-        command = await read_command(backend, reversal.seq, containing=_SPAN_FACT)
+        command = await read_command(backend, reversal.seq, containing=_IMPORT_MARK)
     except InvalidRequest:
         return  # A seq alone names no partition. The reversal is refused too, with better advice.
     except StoreDamaged:
         return  # The reversal needs the same record, and its error says that it had no effect.
-    if command is None or not any(_SPAN_FACT in effect.about.note for effect in command.operations):
+    if command is None or not any(_IMPORT_MARK in each.about.note for each in command.operations):
         return
     lines = reversal.lines if isinstance(reversal, ReverseLines) else ()
     is_sale = all(effect.is_sale for effect in command.operations)

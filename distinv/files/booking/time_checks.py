@@ -5,8 +5,8 @@ from pathlib import Path
 
 from distinv._util.messages import Message
 from distinv.api.backend import Backend
-from distinv.errors import Unavailable
-from distinv.files.booking.counts.back_dated import BookedSpans
+from distinv.errors import DistinvError, Unavailable
+from distinv.files.booking.counts.back_dated import BookedSpans, rebook_overtaken
 from distinv.files.booking.counts.exported import skip_unedited_figures
 from distinv.files.booking.counts.figures import check_figures
 from distinv.files.booking.counts.moved import MovementCheck, begin_undated_sales
@@ -91,9 +91,17 @@ class TimeChecks:
         await self._lists.record()
         await self._booked.rebook()
 
-    async def needs_recount(self) -> bool:
-        """Return whether a count has arrived too late for a question, while rows were sent."""
+    async def after_sending(self, run: RunOptions) -> list[str]:
+        """Settle the counts that came too late for a question. Return the SKUs to count again."""
+        counts = []
         with suppress(Unavailable):  # The file is booked, so the import must not fail any more.
             if self._movements is not None:
-                return await self._movements.was_overtaken(self._job.tally.seq)
-        return False
+                counts = await self._movements.new_counts()
+        spans = self._table.dates.spans
+        import_id = self._job.import_id
+        doubtful = set(counts)
+        for count in counts:
+            with suppress(DistinvError):  # For example, the credential lacks the right `count`.
+                if await rebook_overtaken(self._backend, import_id, spans, count, run.happened):
+                    doubtful.remove(count)
+        return sorted({count.sku for count in doubtful})

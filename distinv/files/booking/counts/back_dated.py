@@ -18,7 +18,7 @@ from distinv.api import calls
 from distinv.api.arguments import all_happened
 from distinv.api.backend import Backend
 from distinv.api.history.commands import PastCommand
-from distinv.api.history.counts import dated_lines, latest_counts
+from distinv.api.history.counts import LatestCount, dated_lines, latest_counts
 from distinv.api.history.latest import entries_at, latest_entries
 from distinv.api.history.reading import read_command
 from distinv.errors import InvalidRequest
@@ -38,6 +38,7 @@ from distinv.files.reading.rows.spans import (
     written_answer,
 )
 from distinv.inventory.protocol.level_key import LevelKey
+from distinv.inventory.protocol.rules import GRACE_US
 from distinv.model import Answer, LedgerEntry, Question
 
 COUNT_INCLUDED = "count_included"
@@ -70,6 +71,8 @@ class BookedSpans:
         self._last_part_us: dict[str, int] = {}
         """By SKU, the end of a stocktake's line that was counted in parts."""
         self._included: Counter[_Part] = Counter()
+        self._moved_us: dict[tuple[str, LevelKey], int] = {}
+        """The time of each span's first included row at a level. One rebooking carries them all."""
 
     @property
     def included_units(self) -> Counter[LevelKey]:
@@ -119,11 +122,17 @@ class BookedSpans:
                 continue
             answered = answered_span(self._spans.answers.get(name, PARTLY))
             if answered.end_us < time_us:
-                self._included[_Part(name, row.level, row.moved_us, time_us)] += row.units
+                self.include(row, moved_us=row.moved_us, counted_us=time_us)
             elif answered.start_us < time_us:
                 unanswered[name].append(row)
         if unanswered:
             raise asking(*[self._question(name, rows) for name, rows in unanswered.items()])
+
+    def include(self, row: BookedRow, *, moved_us: int, counted_us: int) -> None:
+        """Note that a count includes a row's goods. Pass the oldest rows first."""
+        name = span_name(row.mark)
+        moved_us = self._moved_us.setdefault((name, row.level), moved_us)
+        self._included[_Part(name, row.level, moved_us, counted_us)] += row.units
 
     async def _later_entries(self) -> list[LedgerEntry]:
         counted_us = self._counted_us
@@ -177,6 +186,46 @@ class BookedSpans:
             key = "rebook/" + sha256(repr((name, level)).encode()).hexdigest()[:32]
             call = calls.together(all_happened(operations, can_report(backend)), key)
             await backend.send(call, None)
+
+
+async def rebook_overtaken(
+    backend: Backend, import_id: str, spans: Spans, count: LatestCount, happened: bool
+) -> bool:
+    """Move an import's rows before a count that has overtaken them. Return False if in doubt.
+
+    The goods had moved when the import began, so a count since then includes them. A check before
+    each batch could miss that count, so this reads the order of the two from the ledger afterwards.
+    """
+    entries = await entries_at(backend, {(count.sku, count.location): count.time_us})
+    rows = [BookedRow(each, read_mark(each.note or ""), each.delta) for each in reversed(entries)]
+    rows = [row for row in rows if row.units and row.mark.import_id == import_id]
+    added = [row for row in rows if _is_added_to(count, row, happened=happened)]
+    if not added:
+        return True
+    if count.time_us < min(spans.now_us, spans.open_end_us):
+        return False  # The count is back-dated, and may have preceded the goods.
+    first_us = added[0].booked_us
+    if first_us == count.time_us and not count.applied_seq:
+        return False  # A stocktake's line does not show whether it came first in its log entry.
+    if any(row.entry.kind == "reverse" for row in added):
+        return False  # A correction takes effect at the time of its sale.
+    if added != [row for row in rows if row.booked_us >= first_us]:
+        return False  # An undo takes a rebooking to carry all rows from its time on.
+    booked = BookedSpans(backend, spans)
+    for row in added:
+        booked.include(row, moved_us=row.booked_us, counted_us=count.time_us)
+    await booked.rebook()
+    return True
+
+
+def _is_added_to(count: LatestCount, row: BookedRow, *, happened: bool) -> bool:
+    """Return whether the servers have taken a row for later than a count, against its own time."""
+    if row.booked_us == count.time_us and row.entry.seq < count.applied_seq:
+        return False  # The count came later in the same log entry.
+    if row.entry.occurred_at is None:
+        return True
+    is_believed = happened or row.moved_us <= row.booked_us - GRACE_US
+    return row.moved_us < count.time_us and not is_believed
 
 
 async def imported_lines(backend: Backend, stocktake: int, skus: Collection[str]) -> set[str]:

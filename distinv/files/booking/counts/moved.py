@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from distinv._util.messages import Message
 from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
-from distinv.api.history.counts import latest_counts
+from distinv.api.history.counts import LatestCount, latest_counts
 from distinv.config import SECOND
 from distinv.errors import InvalidRequest
 from distinv.files.booking.counts.overwrites import EarlierLists
@@ -165,15 +165,10 @@ class MovementCheck:
             await backend.run_blocking(self._ask_about_columns)
             await backend.run_blocking(partial(self._ask_about_spans, lists, happened=happened))
 
-    async def was_overtaken(self, last_seq: int) -> bool:
-        """Return whether a row may have been booked on top of a count that came after `run`."""
-        backend = self._backend
-        for level, count in (await latest_counts(backend, sorted(self._booked_as_now))).items():
-            # Each partition has its own seqs.
-            may_precede_row = backend.is_partitioned or count.applied_seq < last_seq
-            if may_precede_row and count.time_us > self._known_us.get(level, 0):
-                return True
-        return False
+    async def new_counts(self) -> list[LatestCount]:
+        """Return the counts that came after `run`, and to which a row may have been added."""
+        counts = await latest_counts(self._backend, sorted(self._booked_as_now))
+        return [each for key, each in counts.items() if each.time_us > self._known_us.get(key, 0)]
 
     def _rows(
         self, own_span: Callable[[ImportRow], Span] | None = None

@@ -84,6 +84,8 @@ class Rebookings:
         """The watched changes, by the reference that a rebooking would have, level and seq."""
         self._booked: Counter[tuple[int, LevelKey]] = Counter()
         """The whole change by each watched command, by seq and level."""
+        self._latest_us: dict[int, int] = {}
+        """The latest time at which a row of each watched command takes effect."""
         self._rebooked: dict[tuple[int, LevelKey], Rebooked] = {}
         """The rebookings that have not been cancelled, by the rows' seq and level."""
         self._cancellations: dict[int, _Cancellation] = {}
@@ -95,12 +97,14 @@ class Rebookings:
 
     def watch(self, command: PastCommand) -> None:
         """Remember the rows of a command that may be corrected."""
+        stated_us = [effect.about.occurred_at_us or 0 for effect in command.operations]
+        self._latest_us[command.seq] = max([command.time_us, *stated_us])
         for effect in command.operations:
             mark = read_mark(effect.about.note)
             for line in effect.lines_outside_transit:
                 level = line.sku, line.location
                 self._booked[command.seq, level] += line.delta
-                if mark.document.since_us is not None:
+                if mark.import_id:
                     place = reference_of(span_name(mark)), level
                     self._rows.setdefault(place, Counter())[command.seq] += line.delta
 
@@ -118,11 +122,12 @@ class Rebookings:
             self._cancel_opposite(command.seq, reversed_seq, rebooked)
 
     def _add(self, rebooked: Iterable[Rebooking]) -> None:
-        """Record new rebookings, each of which carries all the earlier rows of its span."""
+        """Record new rebookings, each of which carries its span's rows from its own time on."""
         for rebooking in rebooked:
             rows = self._rows.get((rebooking.reference, rebooking.level), Counter())
             for seq, change in rows.items():
-                self._rebooked.setdefault((seq, rebooking.level), {})[rebooking] = change
+                if self._latest_us[seq] >= rebooking.moved_us:
+                    self._rebooked.setdefault((seq, rebooking.level), {})[rebooking] = change
 
     def _cancel_opposite(self, own_seq: int, rows_seq: int, changes: Rebooked) -> None:
         cancelled = {rebooking: -units for rebooking, units in changes.items()}

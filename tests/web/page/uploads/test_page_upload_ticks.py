@@ -134,11 +134,9 @@ async def test_continued_upload_is_absorbed_by_a_later_count_at_once(client, tab
     assert await mugs(client) == 15
 
 
-@pytest.mark.parametrize(
-    ("happened", "is_typed", "is_wrong"), [("", True, True), ("1", False, True), ("1", True, False)]
-)
-async def test_count_during_an_upload_calls_for_a_recount(
-    client, tab, monkeypatch, happened, is_typed, is_wrong
+@pytest.mark.parametrize(("happened", "is_typed"), [("", True), ("1", False), ("1", True)])
+async def test_count_during_an_upload_includes_its_goods(
+    client, tab, monkeypatch, happened, is_typed
 ):
     send = batches.BatchImport.send
 
@@ -149,7 +147,21 @@ async def test_count_during_an_upload_calls_for_a_recount(
     monkeypatch.setattr(batches.BatchImport, "send", count_and_send)
     arrived_at = await just_now(client) if is_typed else ""
     await book(tab, DELIVERY, "receive", happened=happened, arrived_at=arrived_at)
-    assert ("Count them again." in tab.text) == (await mugs(client) != 15) == is_wrong
+    assert await mugs(client) == 15
+    assert "Count them again." not in tab.text
+
+
+async def test_back_dated_count_during_an_upload_calls_for_a_recount(client, tab, monkeypatch):
+    send = batches.BatchImport.send
+
+    async def count_and_send(*args, **options):
+        await client.set_on_hand("MUG", 15, force=True, occurred_at=earlier)
+        await send(*args, **options)
+
+    earlier = await minutes_ago(client, 2)
+    monkeypatch.setattr(batches.BatchImport, "send", count_and_send)
+    await book(tab, DELIVERY, "receive")
+    assert "Count them again." in tab.text
 
 
 @pytest.mark.parametrize("listed", [50, 10])
