@@ -4,6 +4,8 @@ The importer books a row at the end of its span; see `files.booking.counts.back_
 loads the importer only once the ledger shows an imported row.
 """
 
+from attrs import evolve
+
 from distinv.api import query_builders
 from distinv.api.arguments import Timeout, time_us_of
 from distinv.api.backend import Backend
@@ -14,6 +16,7 @@ from distinv.api.history.reading import command_pages, read_command, seqs_since
 from distinv.api.sending import send
 from distinv.api.timed_backend import TimedBackend
 from distinv.errors import (
+    AnswerNeeded,
     DistinvError,
     InvalidRequest,
     OutcomeUnknown,
@@ -21,13 +24,15 @@ from distinv.errors import (
     Unavailable,
     UnknownCount,
 )
-from distinv.inventory.protocol.commands import Reverse, ReverseLines, SetOnHand
+from distinv.inventory.protocol.commands import Kind, Operation, Reverse, ReverseLines, SetOnHand
 from distinv.inventory.protocol.level_key import LevelKey
-from distinv.inventory.protocol.operations.stocktakes import AnyApplyCount
+from distinv.inventory.protocol.operations.stocktakes import AddToCount, AnyApplyCount, RecordCount
 from distinv.inventory.protocol.reasons import meaning_of
 from distinv.model import Receipt
 
 _REVERSALS = Reverse, ReverseLines
+_COUNT_KINDS = Kind.SET_ON_HAND, Kind.RECORD_COUNT, Kind.APPLY_COUNT
+_CHECKED_KINDS = frozenset([Kind.REVERSE, *_COUNT_KINDS])
 _SPAN_FACT = " since_us="
 """Part of the note of each imported row that has a span; see `files.booking.history.marks`."""
 _IMPORT_MARK = "import "
@@ -47,20 +52,20 @@ async def send_checked(backend: Backend, call: Call[Receipt], timeout: Timeout) 
 async def send_with_checked_reversals(
     backend: Backend, call: Call[Receipt], timeout: Timeout
 ) -> Receipt:
-    """Like `send_checked`, for a command that may have reversals. Its counts are not checked."""
-    reversals = {
-        index: operation
-        for index, operation in enumerate(call.operations)
-        if isinstance(operation, _REVERSALS)
-    }
-    if reversals and _may_read(backend):
+    """Like `send_checked`, for any command. It refuses a count that would need an answer."""
+    checked = [index for index, each in enumerate(call.operations) if each.kind in _CHECKED_KINDS]
+    if checked and _may_read(backend):
         skus = dict(call.receipt_skus)
 
         async def check(timed: Backend, index: int) -> None:
-            await _check_reversal(timed, call, reversals[index], skus.get(index))
+            operation = call.operations[index]
+            if isinstance(operation, _REVERSALS):
+                await _check_reversal(timed, call, operation, skus.get(index))
+            elif operation.kind in _COUNT_KINDS:
+                await _check_combined_count(timed, call, operation)
 
         try:
-            await TimedBackend(backend, timeout).run_each(check, reversals)
+            await TimedBackend(backend, timeout).run_each(check, checked)
         except DistinvError as error:
             raise backend.error_before_sending(call.idempotency_key, error) from None
     return await send(backend, call, timeout)
@@ -73,6 +78,20 @@ def _may_read(backend: Backend) -> bool:
 async def _is_retry(backend: Backend, call: Call[Receipt]) -> bool:
     key = call.idempotency_key
     return key is not None and await backend.resolve(key, None) is not None
+
+
+async def _check_combined_count(backend: Backend, call: Call[Receipt], count: Operation) -> None:
+    """Raise InvalidRequest if a count inside `execute` may include imported goods."""
+    is_applied = any(each.kind == Kind.APPLY_COUNT for each in call.operations)
+    if count.kind == Kind.RECORD_COUNT and not is_applied:
+        return  # A later `apply_count` will ask.
+    try:
+        await _settle_spans(backend, evolve(call, operations=(count,)))
+    except AnswerNeeded as error:
+        raise InvalidRequest(
+            "A count may include imported goods, and execute cannot ask about that. Send "
+            f"set_on_hand or apply_count on its own. It will ask: {error.questions[0].text}."
+        ) from None
 
 
 async def _settle_spans(backend: Backend, call: Call[Receipt]) -> None:
@@ -100,14 +119,16 @@ async def _settle_spans(backend: Backend, call: Call[Receipt]) -> None:
 
 async def _count_times(backend: Backend, call: Call[Receipt]) -> dict[LevelKey, int]:
     (operation,) = call.operations
+    time_us = operation.about.occurred_at_us
     if isinstance(operation, SetOnHand):
-        time_us = operation.about.occurred_at_us
         return {(operation.sku, operation.location): time_us} if time_us else {}
-    assert isinstance(operation, AnyApplyCount)
+    assert isinstance(operation, AnyApplyCount | RecordCount | AddToCount)
     try:
         count = await backend.query(query_builders.get_count(operation.count))
     except UnknownCount:  # The command will be rejected or replayed.
         return {}
+    if isinstance(operation, RecordCount | AddToCount):
+        return {(line.sku, count.location): time_us for line in operation.lines if time_us}
     return {
         (line.sku, count.location): time_us_of(line.counted_at)
         for line in count.lines

@@ -188,6 +188,46 @@ def test_apply_count_decodes_only_the_commands_with_a_span(shop, delivery):
     assert decode.call_count == 1
 
 
+def combined_counts(shop, counted_at):
+    """Return the operations of each way to count the mugs inside `execute`."""
+    count = shop.open_count()
+    record = calls.record_count(count, {"MUG": 25}, occurred_at=counted_at)
+    single = calls.set_on_hand("MUG", 25, force=True, occurred_at=counted_at)
+    return record, calls.apply_count(count), single
+
+
+def test_execute_refuses_a_count_that_may_include_imported_goods(shop, delivery):
+    record, apply, single = combined_counts(shop, hour(12))
+    undated = calls.set_on_hand("MUG", 25, force=True)
+    refused = partial(pytest.raises, InvalidRequest, match="on its own.*'MUG'")
+    with refused():
+        shop.execute([calls.ship({"CUP": 1}), single])
+    with refused():
+        shop.execute([undated], occurred_at=hour(12))
+    with refused():
+        shop.execute([record, apply])
+    shop.execute([record])
+    with refused():
+        shop.execute([apply])
+    assert (shop.mugs, shop.level("CUP").on_hand) == (25, 25)
+
+
+@pytest.mark.parametrize("counted_at", [None, hour(16)])
+def test_execute_books_a_count_that_follows_the_imported_goods(shop, delivery, counted_at):
+    record, apply, single = combined_counts(shop, counted_at)
+    shop.execute([record, apply])
+    shop.execute([single])
+    assert shop.mugs == 25
+
+
+def test_retry_of_a_combined_count_is_replayed_without_a_refusal(shop):
+    count = [calls.set_on_hand("MUG", 20, force=True, occurred_at=hour(12))]
+    first = shop.at(13).execute(count, idempotency_key="noon")
+    shop.reverse(first)
+    shop.at(15).import_file(shop.write("sku,quantity", "MUG,5"), kind="receive")
+    assert shop.execute(count, idempotency_key="noon").seq == first.seq
+
+
 def test_execute_refuses_moved():
     with pytest.raises(InvalidRequest, match="does not take moved"):
         calls.execute([calls.apply_count(1, moved={"name": "partly"})])
