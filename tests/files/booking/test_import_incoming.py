@@ -544,9 +544,9 @@ def test_note_is_compared_only_with_the_records_of_its_items(shop, deliver, monk
     for number in range(5):
         shop.expect({"TEA": 1}, reference=f"TEA-{number}")
     shop.expect({"MUG": 5, "CUP": 5}, reference="PO-1")
-    compare = Mock(wraps=records.by_item)
-    monkeypatch.setattr(records, "by_item", compare)
+    compare = Mock(wraps=records.Balance)
+    monkeypatch.setattr("distinv.files.booking.documents.expected.Balance", compare)
     deliver("DN-1,MUG,2", "DN-1,CUP,3", against="auto")
     assert received(shop, "PO-1") == {"MUG": 2, "CUP": 3}
-    compared = {record.reference for call in compare.call_args_list for record in call.args[0]}
+    compared = {call.args[0].reference for call in compare.call_args_list}
     assert compared == {"PO-1"}

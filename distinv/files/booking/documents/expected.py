@@ -19,7 +19,7 @@ from distinv.errors import InvalidRequest, QuantityExceeded, UnknownIncoming
 from distinv.files.booking.documents import records
 from distinv.files.booking.documents.attempts import sent_batches
 from distinv.files.booking.documents.plan import Plan
-from distinv.files.booking.documents.records import after_receiving, surplus_of, units_of
+from distinv.files.booking.documents.records import Balance, after_receiving, surplus_of, units_of
 from distinv.files.booking.documents.rules import ALREADY_BOOKED, skip_or_book
 from distinv.files.booking.history.booked_rows import BookedRow, entries_of, rows_in
 from distinv.files.booking.history.marks import UNNUMBERED
@@ -64,11 +64,16 @@ class ExpectedGoods:
         self._tally = tally
         self._reference = reference or UNNUMBERED
         self._replaced = replaced
+        self._undone: defaultdict[str, Counter[str]] = defaultdict(Counter)
+        for row in replaced:
+            self._undone[row.mark.document.against][row.entry.sku] -= row.units
         self._against = table.options.against
         self._answers = table.options.documents or {}
         self._has_records = False
         self.records: dict[str, Incoming] = {}
         """The records that have been looked up, as if the replaced rows were undone."""
+        self._skus_by_record: dict[str, set[str]] = {}
+        self._history = records.RecordHistory(backend)
         self._matches: dict[_Note, str] = {}
         self._earlier: list[BookedRow] = []
         """The booked rows with the numbers of unmatched notes, or from this very file."""
@@ -107,15 +112,13 @@ class ExpectedGoods:
         self._keep(filter(None, await self._backend.run_each(records.record_named, missing)))
 
     def _keep(self, found: Iterable[Incoming]) -> None:
-        undone: defaultdict[str, Counter[str]] = defaultdict(Counter)
-        for row in self._replaced:
-            undone[row.mark.document.against][row.entry.sku] -= row.units
         for record in found:
-            self.records[record.reference] = after_receiving(record, undone[record.reference])
+            name = record.reference
+            self.records[name] = after_receiving(record, self._undone[name])
+            self._skus_by_record[name] = {line.sku for line in self.records[name].lines}
 
     def _has_item(self, name: str, rows: Iterable[ImportRow]) -> bool:
-        lines = self.records[name].lines if name in self.records else ()
-        return not {row.sku for row in rows}.isdisjoint(line.sku for line in lines)
+        return any(row.sku in self._skus_by_record.get(name, ()) for row in rows)
 
     # --- before the rows are compared with the ledger ---------------------------------------------
 
@@ -211,13 +214,15 @@ class ExpectedGoods:
         if not self._has_records:
             return
         notes = await self._backend.run_blocking(partial(self._notes, rows))
-        by_import: defaultdict[str, list[BookedRow]] = defaultdict(list)
+        by_note: defaultdict[tuple[str, str], set[str]] = defaultdict(set)
         for row in *self._earlier, *booked:
-            by_import[row.mark.import_id].append(row)
+            number = row.entry.reference or UNNUMBERED
+            by_note[row.mark.import_id, number].add(row.mark.document.against)
         for note, own_rows in notes.items():
             import_ids = {import_id, *(plan.mark_of(row).origin for row in own_rows)}
-            earlier = [row for each in import_ids for row in by_import[each]]
-            await self._continue(note, own_rows, earlier)
+            numbered = {name for each in import_ids for name in by_note[each, note.number]}
+            unnumbered = {name for each in import_ids for name in by_note[each, UNNUMBERED]}
+            await self._continue(note, own_rows, numbered or unnumbered)
         if unmatched := self._unmatched(notes):
             await self._choose(await self._without_entered(unmatched))
             self._skip_answered(unmatched)
@@ -241,12 +246,8 @@ class ExpectedGoods:
         if questions:
             raise asking(*questions)
 
-    async def _continue(
-        self, note: _Note, rows: Sequence[ImportRow], earlier: Sequence[BookedRow]
-    ) -> None:
-        """Keep the record of the `earlier` rows that a note completes or corrects."""
-        by_number = _records_by_number(earlier)
-        names = by_number.get(note.number) or by_number.get(UNNUMBERED, set())
+    async def _continue(self, note: _Note, rows: Sequence[ImportRow], names: set[str]) -> None:
+        """Keep the record of the earlier rows that a note completes or corrects. "" is none."""
         if any(names) and any(row.quantity < 0 for row in rows):
             text = Message(
                 "the earlier version of these rows was received against {name!r}, and cannot "
@@ -263,13 +264,15 @@ class ExpectedGoods:
     async def _without_entered(self, notes: _Notes) -> _Notes:
         """Ask about each note whose goods a record may already have received, or skip it."""
         skus = {rows[0].sku for rows in notes.values()}
-        having = records.by_item(await records.list_records(self._backend, None, skus))
+        listed = await records.list_records(self._backend, None, skus)
+        listed.sort(key=lambda record: -record.version)
+        finished = records.by_item(Balance(record) for record in listed if record.state != "open")
         rest = {}
         questions = []
         for note, rows in notes.items():
             if any(row.quantity < 0 for row in rows):
                 continue  # This corrects a delivery that had no record.
-            question = await self._ask_if_entered(note, rows, having[rows[0].sku])
+            question = await self._ask_if_entered(note, rows, finished[rows[0].sku])
             if question is None or self._answers.get(question.subject) == "book":
                 rest[note] = rows
             elif self._answers.get(question.subject) == "skip":
@@ -281,9 +284,9 @@ class ExpectedGoods:
         return rest
 
     async def _ask_if_entered(
-        self, note: _Note, rows: Sequence[ImportRow], candidates: Sequence[Incoming]
+        self, note: _Note, rows: Sequence[ImportRow], finished: Sequence[Balance]
     ) -> Question | None:
-        if record := await records.finished_by_hand(self._backend, candidates, rows):
+        if record := await self._history.finished_by_hand(finished, rows):
             name = record.reference
             text = Message("the same goods were already received by hand for {name!r}", name=name)
             return skip_or_book(_INCOMING, name, text)
@@ -298,19 +301,17 @@ class ExpectedGoods:
         """Ask for the record of notes that name none, or take the only one that fits."""
         skus = {row.sku for rows in notes.values() for row in rows}
         self._keep(await records.list_records(self._backend, "open", skus))
-        expecting = {name: each for name, each in self.records.items() if each.state == "open"}
+        balances = [Balance(record) for record in self.records.values() if record.state == "open"]
+        expecting = records.by_item(balances)
         if self._against != ANY_RECORD:
-            if offered := records.candidates(list(expecting.values()), notes.values()):
+            if offered := records.candidates(expecting, notes.values()):
                 raise asking(_record_question(offered))
             return
-        having = records.by_item(expecting.values())
         for note, rows in notes.items():
-            names = [record.reference for record in having[rows[0].sku]]
-            fitting = [name for name in names if records.fits(expecting[name], rows)]
+            fitting = [balance for balance in expecting[rows[0].sku] if balance.fits(rows)]
             if len(fitting) == 1:
-                (name,) = fitting
-                self._matches[note] = name
-                expecting[name] = after_receiving(expecting[name], units_of(rows))
+                self._matches[note] = fitting[0].record.reference
+                fitting[0].receive(rows)
             else:
                 self._report_unmatched(note)
 
@@ -337,21 +338,21 @@ class ExpectedGoods:
         received = records.received_before(record, note)
         if not received:
             return doubts
-        last = await rows_in(self._backend, await records.last_delivery_of(self._backend, record))
-        if any(row.mark.import_id == import_id for row in last):
+        last = await self._history.last_delivery_of(record)
+        if import_id in last.import_ids:
             return doubts  # This run only continues the last delivery.
-        if not last or await self._never_imported(record, received, last):
+        if not last.import_ids or await self._never_imported(record, received, last):
             doubts.append(Message("goods for {name!r} were already received by hand", name=name))
         elif surplus_of(record, note):
             doubts.append(Message("the file has more than is outstanding on {name!r}", name=name))
         return doubts
 
     async def _never_imported(
-        self, record: Incoming, skus: set[str], last: Sequence[BookedRow]
+        self, record: Incoming, skus: set[str], last: records.LastDelivery
     ) -> set[str]:
         """Return the items that no import has booked against a record."""
-        skus = skus - {row.entry.sku for row in last}
-        locations = {record.location, *(row.entry.location for row in last)}
+        skus = {sku for sku in skus if sku not in last.units}
+        locations = {record.location, *last.locations}
         levels = [(sku, location) for sku in skus for location in locations]
         since_us = dict.fromkeys(levels, time_us_of(record.created_at))
         entries = await entries_at(self._backend, since_us, None)

@@ -4,7 +4,7 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import Literal, Unpack
+from typing import Literal, NamedTuple, Unpack
 
 from attrs import evolve
 
@@ -20,7 +20,7 @@ from distinv.files.booking.history.booked_rows import entries_of, rows_in
 from distinv.files.booking.history.marks import UNNUMBERED
 from distinv.files.reading.rows.import_rows import ImportRow
 from distinv.files.reading.rows.spans import DAY_US
-from distinv.model import Incoming, IncomingLine, LedgerEntry
+from distinv.model import Incoming, IncomingLine
 
 _LATELY_US = 7 * DAY_US
 """Time for which the note of a delivery may still be imported after its goods were scanned."""
@@ -54,46 +54,107 @@ async def list_records(
     return [found[reference] for reference in sorted(found)]
 
 
-def by_item(records: Iterable[Incoming]) -> defaultdict[str, list[Incoming]]:
+class Balance:
+    """A record's figures by SKU, so that the work for a note does not grow with the record."""
+
+    def __init__(self, record: Incoming) -> None:
+        self.record = record
+        self.outstanding = outstanding_of(record)
+        self.received = Counter({line.sku: line.received for line in record.lines})
+
+    def receive(self, note: Iterable[ImportRow]) -> None:
+        for sku, units in units_of(note).items():
+            self.received[sku] += units
+            self.outstanding[sku] -= units
+            if self.outstanding[sku] <= 0:
+                del self.outstanding[sku]
+
+    def fits(self, note: Sequence[ImportRow]) -> bool:
+        """Return whether a note may be booked against the record without anybody choosing it."""
+        if any(row.location != self.record.location for row in note):
+            return False
+        units = units_of(note)
+        if self.record.source:  # A shipment would otherwise swallow a supplier's goods.
+            return units == self.outstanding
+        if not units.keys() <= self.outstanding.keys():
+            return False
+        return _is_within(units, self.outstanding) or not any(self.received[sku] for sku in units)
+
+
+def _is_within(units: Counter[str], limits: Counter[str]) -> bool:
+    """Return `units <= limits`, without reading all the limits as that operator does."""
+    return all(quantity <= limits[sku] for sku, quantity in units.items())
+
+
+def by_item(balances: Iterable[Balance]) -> defaultdict[str, list[Balance]]:
     """Index records by SKU, so that a note is compared only with those that have its items."""
     index = defaultdict(list)
-    for record in records:
-        for line in record.lines:
-            index[line.sku].append(record)
+    for balance in balances:
+        for line in balance.record.lines:
+            index[line.sku].append(balance)
     return index
 
 
-async def last_delivery_of(backend: Backend, record: Incoming) -> list[LedgerEntry]:
-    """Return the entries of a record's last delivery, or none if it has been archived."""
-    seq = record.last_delivery
-    if seq is not None:
-        with suppress(InvalidRequest):
-            return await entries_of(backend, [{"since": seq, "until": seq}])
-    return []
+class LastDelivery(NamedTuple):
+    units: Counter[str]
+    locations: set[str]
+    import_ids: set[str]
+    """The import that has booked it, if any."""
 
 
-async def finished_by_hand(
-    backend: Backend, records: Iterable[Incoming], note: Sequence[ImportRow]
-) -> Incoming | None:
-    """Return a lately finished record whose last delivery, or all deliveries, equal the note."""
-    units = units_of(note)
-    finished = [record for record in records if record.state != "open"]
-    for record in sorted(finished, key=lambda record: -record.version):
-        received = Counter({line.sku: line.received for line in record.lines})
-        is_elsewhere = any(row.has_location and row.location != record.location for row in note)
-        if is_elsewhere or not units <= received:
-            continue
-        finishing = await read_command(backend, record.version)
-        if finishing is None or finishing.time_us < backend.clock_us() - _LATELY_US:
-            return None
-        entries = await last_delivery_of(backend, record)
-        last: Counter[str] = Counter()
+class RecordHistory:
+    """The latest commands of records. Each is read once, however many notes need it."""
+
+    def __init__(self, backend: Backend) -> None:
+        self._backend = backend
+        self._deliveries: dict[int | None, LastDelivery] = {}
+        self._is_recent: dict[int, bool] = {}
+
+    async def last_delivery_of(self, record: Incoming) -> LastDelivery:
+        """Return a record's last delivery, which is empty if it has been archived."""
+        seq = record.last_delivery
+        if seq not in self._deliveries:
+            self._deliveries[seq] = await self._read_delivery(seq)
+        return self._deliveries[seq]
+
+    async def _read_delivery(self, seq: int | None) -> LastDelivery:
+        entries = []
+        if seq is not None:
+            with suppress(InvalidRequest):
+                entries = await entries_of(self._backend, [{"since": seq, "until": seq}])
+        delivery = LastDelivery(Counter(), set(), set())
         for entry in entries:
             if entry.delta > 0:
-                last[entry.sku] += entry.delta
-        if units in (last, received) and not await rows_in(backend, entries):
-            return record
-    return None
+                delivery.units[entry.sku] += entry.delta
+                delivery.locations.add(entry.location)
+        for row in await rows_in(self._backend, entries):
+            delivery.import_ids.add(row.mark.import_id)
+        return delivery
+
+    async def _has_changed_lately(self, record: Incoming) -> bool:
+        seq = record.version
+        if seq not in self._is_recent:
+            command = await read_command(self._backend, seq)
+            since_us = self._backend.clock_us() - _LATELY_US
+            self._is_recent[seq] = command is not None and command.time_us >= since_us
+        return self._is_recent[seq]
+
+    async def finished_by_hand(
+        self, newest_first: Iterable[Balance], note: Sequence[ImportRow]
+    ) -> Incoming | None:
+        """Return a lately finished record whose last delivery, or all deliveries, equal a note."""
+        units = units_of(note)
+        for balance in newest_first:
+            record = balance.record
+            is_elsewhere = any(row.has_location and row.location != record.location for row in note)
+            if is_elsewhere or not _is_within(units, balance.received):
+                continue
+            if not await self._has_changed_lately(record):
+                return None
+            last = await self.last_delivery_of(record)
+            if units in (last.units, balance.received) and not last.import_ids:
+                return record
+        return None
 
 
 async def imported_elsewhere(backend: Backend, note: Sequence[ImportRow]) -> str:
@@ -152,34 +213,20 @@ def after_receiving(record: Incoming, units: Mapping[str, int]) -> Incoming:
     return evolve(record, lines=tuple(lines))
 
 
-def fits(record: Incoming, note: Sequence[ImportRow]) -> bool:
-    """Return whether a note may be booked against a record without anybody choosing it."""
-    if any(row.location != record.location for row in note):
-        return False
-    units = units_of(note)
-    outstanding = outstanding_of(record)
-    if record.source:  # A shipment would otherwise swallow a supplier's goods.
-        return units == outstanding
-    if not units.keys() <= outstanding.keys():
-        return False
-    return units <= outstanding or not received_before(record, note)
-
-
-def candidates(records: Sequence[Incoming], notes: Iterable[Sequence[ImportRow]]) -> list[Incoming]:
+def candidates(
+    expecting: Mapping[str, Sequence[Balance]], notes: Iterable[Sequence[ImportRow]]
+) -> list[Incoming]:
     """Return the records to which one of the notes may belong, with the best overlap first."""
-    expecting = by_item(records)
-    outstanding = {record.reference: outstanding_of(record) for record in records}
-    overlap: Counter[str] = Counter()
+    overlap: Counter[Balance] = Counter()
     for note in notes:
         units = units_of(note)
         may_be_for_branch = not any(row.has_location for row in note)
         for sku, location in {(row.sku, row.location) for row in note}:
-            for record in expecting[sku]:
-                expected = outstanding[record.reference]
-                is_here = record.location == location
-                if is_here and sku in expected:
-                    overlap[record.reference] += 1
-                if (is_here or may_be_for_branch) and expected.items() == units.items():
-                    overlap[record.reference] += 1
-    overlapping = [record for record in records if overlap[record.reference]]
-    return sorted(overlapping, key=lambda record: -overlap[record.reference])
+            for balance in expecting.get(sku, ()):
+                is_here = balance.record.location == location
+                if is_here and sku in balance.outstanding:
+                    overlap[balance] += 1
+                if (is_here or may_be_for_branch) and balance.outstanding == units:
+                    overlap[balance] += 1
+    ranked = sorted(overlap, key=lambda balance: (-overlap[balance], balance.record.reference))
+    return [balance.record for balance in ranked]
