@@ -390,13 +390,77 @@ def test_against_wins_over_a_suppliers_number(shop, deliver):
 def test_auto_takes_the_only_fitting_record_and_is_saved(shop, deliver, tmp_path):
     shop.expect({"MUG": 5}, reference="PO-1")
     shop.expect({"TEA": 5}, reference="PO-2")
-    shop.expect({"TEA": 5}, reference="PO-3")
-    report = deliver("71,MUG,3", "72,TEA,1", "73,MUG,3", against="auto")
-    assert [received(shop, name) for name in ("PO-1", "PO-2", "PO-3")] == [{"MUG": 3}, {}, {}]
+    report = deliver("71,MUG,3", "72,CUP,1", against="auto")
+    assert [received(shop, name) for name in ("PO-1", "PO-2")] == [{"MUG": 3}, {}]
     assert "the delivery '72' has no order or shipment" in report.notes
     report.layout.save(tmp_path / "layout.toml")
     deliver("74,MUG,2", layout=tmp_path / "layout.toml")
     assert shop.get_incoming("PO-1").state == "received"
+
+
+def answered(deliver, *rows, choices, **options):
+    """Import a file, and answer each of its questions with the record that `choices` gives."""
+    with pytest.raises(AnswerNeeded) as raised:
+        deliver(*rows, **options)
+    for question, choice in zip(raised.value.questions, choices, strict=True):
+        by_choice = {each.options["documents"][question.subject]: each for each in question.answers}
+        options = by_choice[choice].added_to(options)
+    return deliver(*rows, **options)
+
+
+@pytest.mark.parametrize("number", ["77", ""])
+@pytest.mark.parametrize("dry_run", [True, False])
+def test_auto_asks_about_a_note_with_an_unordered_item(shop, deliver, number, dry_run):
+    shop.expect({"MUG": 50}, reference="PO-1")
+    rows = f"{number},TEA,1", f"{number},MUG,50"
+    report = answered(deliver, *rows, choices=["PO-1"], against="auto", dry_run=dry_run)
+    assert [record.state for record in report.incoming] == ["received"]
+    assert report.layout.against == "auto"
+
+
+def test_auto_asks_about_each_note_that_no_single_record_fits(shop, deliver):
+    shop.expect({"MUG": 5}, reference="PO-1")
+    shop.expect({"TEA": 5}, reference="PO-2")
+    shop.expect({"TEA": 5}, reference="PO-3")
+    rows = "71,MUG,3", "72,TEA,1", "73,MUG,3", "74,TEA,2"
+    answered(deliver, *rows, choices=["PO-3", "PO-1", "none"], against="auto")
+    settled = [received(shop, name) for name in ("PO-1", "PO-2", "PO-3")]
+    assert settled == [{"MUG": 6}, {}, {"TEA": 1}]
+    assert deliver(*rows, against="auto").replayed == 4
+
+
+def test_auto_counts_the_notes_that_name_their_record(shop, deliver):
+    shop.expect({"MUG": 5}, reference="PO-1")
+    deliver("PO-1,MUG,5", "72,MUG,3", against="auto")
+    assert received(shop, "PO-1") == {"MUG": 5}
+
+
+def test_auto_asks_about_a_branchs_packing_list_but_not_about_its_items(shop, expected, deliver):
+    assert deliver("76,MUG,1", against="auto").totals == {"main": {"each": 1}}
+    answered(deliver, "77,MUG,10", "77,CUP,4", choices=["R-1"], against="auto")
+    assert stock(shop) == received(shop) == {"MUG": 10, "CUP": 4}
+
+
+@pytest.mark.parametrize("heading", ["Delivered", "Date"])
+@pytest.mark.parametrize("spelling", ["%F", "%F 00:00:01"])
+def test_auto_asks_about_a_note_that_is_older_than_its_record(shop, deliver, heading, spelling):
+    shop.expect({"TEA": 60}, reference="PO-1")
+    today = shop.get_incoming("PO-1").created_at.astimezone()
+    options = {"headings": f"delivery note,sku,quantity,{heading}", "against": "auto"}
+    old = f"71,TEA,48,{today - timedelta(days=1):{spelling}}"
+    assert "dated before" in asked(deliver, old, **options).text
+    answered(deliver, old, choices=["none"], **options)
+    deliver(f"72,TEA,7,{today:{spelling}}", **options)
+    assert received(shop, "PO-1") == {"TEA": 7}
+
+
+@pytest.mark.parametrize("is_undone", [True, False])
+def test_auto_gives_no_record_to_the_correction_of_a_note_without_one(shop, deliver, is_undone):
+    first = deliver("77,TEA,10", against="auto")
+    shop.expect({"TEA": 60}, reference="PO-1")
+    options = {"replaces": first.import_id} if is_undone else {"repeated_file": "replace"}
+    deliver("77,TEA,12", against="auto", **options)
+    assert (shop.available("TEA"), received(shop, "PO-1")) == (12, {})
 
 
 @pytest.mark.parametrize(("choice", "mugs"), [("skip", 10), ("book", 20)])

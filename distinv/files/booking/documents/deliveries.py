@@ -386,7 +386,7 @@ class Deliveries:
             now_us=self._now_us,
             is_sales=False,
             numbers=_numbers_of(table),
-            has_order_dates=_has_order_dates(table),
+            has_order_dates=has_order_dates(table),
             retried=[each.import_id for each in attempts if each.is_recent(self._now_us)],
             part_of=self._part_of,
             may_undo=self._may_undo and is_whole and self.document_count == 1,
@@ -433,7 +433,7 @@ def _has_changes(rows: Iterable[ImportRow], changes: Mapping[LevelKey, int]) -> 
     return changes.items() <= sum_by_level(rows).items()
 
 
-def _has_order_dates(table: Table) -> bool:
+def has_order_dates(table: Table) -> bool:
     reading = table.dates.reading
     heading = reading.column.heading if reading else table.heading_for("date")
     if heading is None:

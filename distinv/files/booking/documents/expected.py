@@ -16,8 +16,10 @@ from distinv.api.arguments import as_happened, time_us_of
 from distinv.api.backend import Backend
 from distinv.api.history.latest import entries_at
 from distinv.errors import InvalidRequest, QuantityExceeded, UnknownIncoming
+from distinv.files.booking.counts.moved import span_of
 from distinv.files.booking.documents import records
 from distinv.files.booking.documents.attempts import sent_batches
+from distinv.files.booking.documents.deliveries import has_order_dates
 from distinv.files.booking.documents.plan import Plan
 from distinv.files.booking.documents.records import Balance, after_receiving, surplus_of, units_of
 from distinv.files.booking.documents.rules import ALREADY_BOOKED, skip_or_book
@@ -27,13 +29,15 @@ from distinv.files.booking.report.tally import Tally
 from distinv.files.booking.stock.names import ignoring
 from distinv.files.questions import answer, asking
 from distinv.files.reading.rows.import_rows import ImportRow
+from distinv.files.reading.rows.spans import OPEN
 from distinv.files.reading.rows.table import Table
-from distinv.import_options import ANY_RECORD, NO_RECORD
+from distinv.import_options import ANY_RECORD, NO_RECORD, RECORD_OF_NOTE
 from distinv.inventory.protocol.commands import Operation, Receive, ReceiveAgainst
 from distinv.inventory.protocol.reasons import TRANSFER, meaning_of
-from distinv.model import MAIN, Incoming, Question
+from distinv.model import MAIN, Incoming, Question, datetime_of
 
 _ENTERED = Message("whose goods were already entered")
+_WITHOUT_RECORD = Message("book them without an order or shipment")
 _INCOMING = "incoming"
 """The kind of the questions about one record."""
 
@@ -41,7 +45,7 @@ _INCOMING = "incoming"
 class _Note(NamedTuple):
     number: str
     against: str
-    """The value in the column `against`."""
+    """The value in the column `against`, or the answer about this note."""
 
 
 type _Notes = dict[_Note, list[ImportRow]]
@@ -79,6 +83,8 @@ class ExpectedGoods:
         """The booked rows with the numbers of unmatched notes, or from this very file."""
         self._recalled: set[_Note] = set()
         """The notes that have the record of such rows, so that a repetition has their location."""
+        self._without_record: set[_Note] = set()
+        """The notes that replace rows which had no record."""
         self._orders_with_surplus: set[str] = set()
         self.outcomes: list[Incoming] = []
         """The records as the import leaves them."""
@@ -87,7 +93,8 @@ class ExpectedGoods:
         """Return a row's note, or None if it is no delivery, such as a return."""
         if meaning_of(row.about.reason) not in ("", TRANSFER):
             return None
-        return _Note(row.about.reference or self._reference, row.against)
+        number = row.about.reference or self._reference
+        return _Note(number, row.against or self._answers.get(RECORD_OF_NOTE + number, ""))
 
     def _notes(self, rows: Iterable[ImportRow]) -> _Notes:
         notes = defaultdict(list)
@@ -186,6 +193,8 @@ class ExpectedGoods:
                 kept = set().union(*replaced.values())
             if name := self._only_record(kept or ()):
                 self._matches[note] = name
+            elif kept == {""}:
+                self._without_record.add(note)
             elif self._has_item(name := self._only_record(earlier.get(note.number, ())), rows):
                 self._matches[note] = name
                 self._recalled.add(note)
@@ -224,7 +233,7 @@ class ExpectedGoods:
             unnumbered = {name for each in import_ids for name in by_note[each, UNNUMBERED]}
             await self._continue(note, own_rows, numbered or unnumbered)
         if unmatched := self._unmatched(notes):
-            await self._choose(await self._without_entered(unmatched))
+            await self._choose(await self._without_entered(unmatched), notes)
             self._skip_answered(unmatched)
         by_record: defaultdict[str, list[ImportRow]] = defaultdict(list)
         for note, own_rows in notes.items():
@@ -297,23 +306,69 @@ class ExpectedGoods:
             return skip_or_book(_INCOMING, name, text)
         return None
 
-    async def _choose(self, notes: _Notes) -> None:
-        """Ask for the record of notes that name none, or take the only one that fits."""
-        skus = {row.sku for rows in notes.values() for row in rows}
+    async def _choose(self, unmatched: _Notes, notes: _Notes) -> None:
+        """Ask for the record of the notes that name none, or take the only one that fits."""
+        skus = {row.sku for rows in unmatched.values() for row in rows}
         self._keep(await records.list_records(self._backend, "open", skus))
-        balances = [Balance(record) for record in self.records.values() if record.state == "open"]
-        expecting = records.by_item(balances)
+        balances = {
+            name: Balance(record) for name, record in self.records.items() if record.state == "open"
+        }
+        expecting = records.by_item(balances.values())
         if self._against != ANY_RECORD:
-            if offered := records.candidates(expecting, notes.values()):
+            if offered := records.candidates(expecting, unmatched.values()):
                 raise asking(_record_question(offered))
             return
+        questions = []
         for note, rows in notes.items():
-            fitting = [balance for balance in expecting[rows[0].sku] if balance.fits(rows)]
-            if len(fitting) == 1:
-                self._matches[note] = fitting[0].record.reference
-                fitting[0].receive(rows)
-            else:
-                self._report_unmatched(note)
+            if note in unmatched and (question := self._take_fitting(note, rows, expecting)):
+                questions.append(question)
+            if balance := balances.get(self._matches.get(note, "")):
+                balance.receive(rows)  # The next note must fit what this one leaves.
+        if questions:
+            raise asking(*questions)
+
+    def _take_fitting(
+        self, note: _Note, rows: Sequence[ImportRow], expecting: defaultdict[str, list[Balance]]
+    ) -> Question | None:
+        """Match a note with the only record that fits, or return why a person must choose."""
+        is_correction = note in self._without_record or all(row.is_difference for row in rows)
+        offered = [] if is_correction else records.candidates(expecting, [rows])
+        if not offered:
+            self._report_unmatched(note)
+            return None
+        fitting = [balance.record for balance in expecting[rows[0].sku] if balance.fits(rows)]
+        text = Message(
+            "items of the delivery {name!r} are on order or in transit, but no single order or "
+            "shipment fits it",
+            name=note.number,
+        )
+        if len(fitting) == 1:
+            (record,) = fitting
+            if not any(self._precedes(row, record) for row in rows):
+                self._matches[note] = record.reference
+                return None
+            text = Message(
+                "the delivery {name!r} fits {record!r}, but is dated before that was entered",
+                name=note.number,
+                record=record.reference,
+            )
+        subject = RECORD_OF_NOTE + note.number
+        answers = [answer(_label(each), documents={subject: each.reference}) for each in offered]
+        answers.append(answer(_WITHOUT_RECORD, documents={subject: NO_RECORD}))
+        return Question("against", subject, text, tuple(answers))
+
+    def _precedes(self, row: ImportRow, record: Incoming) -> bool:
+        """Return whether the day that a row states is before the day on which a record began."""
+        zone = self._table.dates.spans.zone
+        span = span_of(self._table, row)
+        if span.is_of_a_day:
+            day = span.name
+        elif span.start_us == span.end_us != OPEN:
+            day = f"{datetime_of(span.end_us).astimezone(zone):%F}"
+        else:
+            return False
+        # An order is often entered some days after the date that it has at the supplier.
+        return day < f"{record.created_at.astimezone(zone):%F}" and not has_order_dates(self._table)
 
     def _report_unmatched(self, note: _Note) -> None:
         text = Message("the delivery {name!r} has no order or shipment", name=note.number)
@@ -404,15 +459,17 @@ def _records_by_number(rows: Iterable[BookedRow]) -> dict[str, set[str]]:
     return names
 
 
+def _label(record: Incoming) -> Message:
+    label = Message("book them against {name!r}", name=record.reference)
+    if sender := record.supplier or record.source:
+        return Message("{answer}, from {sender}", answer=label, sender=sender)
+    return label
+
+
 def _record_question(offered: Sequence[Incoming]) -> Question:
-    answers = []
-    for record in offered:
-        label = Message("book them against {name!r}", name=record.reference)
-        if sender := record.supplier or record.source:
-            label = Message("{answer}, from {sender}", answer=label, sender=sender)
-        answers.append(answer(label, against=record.reference))
-    always = Message("always take the only order or shipment that fits, or else none")
+    answers = [answer(_label(record), against=record.reference) for record in offered]
+    always = Message("always take the only order or shipment that fits, or else ask")
     answers.append(answer(always, against=ANY_RECORD))
-    answers.append(answer(Message("book them without an order or shipment"), against=NO_RECORD))
+    answers.append(answer(_WITHOUT_RECORD, against=NO_RECORD))
     text = Message("these items are on order or in transit, but the file names no such number")
     return Question("against", "", text, tuple(answers))

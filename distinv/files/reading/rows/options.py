@@ -18,7 +18,14 @@ from distinv.files.reading.rows.columns import (
 )
 from distinv.files.reading.rows.date_choices import check_times
 from distinv.files.reading.rows.spans import ASK, NOW, answered_span
-from distinv.import_options import DETECTED_OPTIONS, FLAGS, TYPES, ImportOptions, choices_of
+from distinv.import_options import (
+    DETECTED_OPTIONS,
+    FLAGS,
+    RECORD_OF_NOTE,
+    TYPES,
+    ImportOptions,
+    choices_of,
+)
 from distinv.inventory.protocol.rules import LIMITS, is_text
 from distinv.layout import IGNORE, Layout
 from distinv.model import StatusMeaning
@@ -109,7 +116,9 @@ def check_source(source: str | None) -> None:
 def _check_documents(documents: object) -> None:
     choices = choices_of(TYPES["repeated_file"])
     if not isinstance(documents, Mapping) or not all(
-        str(choice).partition(" ")[0] in choices for choice in documents.values()
+        str(choice).partition(" ")[0] in choices
+        or (str(name).startswith(RECORD_OF_NOTE) and isinstance(choice, str))
+        for name, choice in documents.items()
     ):
         raise InvalidRequest(Message("documents must map each name to book, skip or replace"))
 
