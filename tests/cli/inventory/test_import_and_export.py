@@ -105,6 +105,16 @@ def test_import_heading_mapping_can_be_saved_and_reused(
 
 
 @pytest.mark.slow
+def test_import_asks_about_a_note_received_by_hand(shop: CommandLine, write: Write) -> None:
+    stocked(shop, "imp-hand")
+    file = write("note.csv", "reference,sku,quantity", "PO-imp-hand,imp-hand,10")
+    job = ("import", file, "--kind", "receive")
+    assert "--document received:PO-imp-hand=skip" in shop(*job).err
+    assert shop(*job, "--document", "received:PO-imp-hand=skip").status == 0
+    assert shop("level", "imp-hand", "--json").json["on_hand"] == 10
+
+
+@pytest.mark.slow
 def test_rejected_lines_can_be_corrected_and_imported_separately(
     shop: CommandLine, write: Write, tmp_path: Path
 ) -> None:

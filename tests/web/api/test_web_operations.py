@@ -96,6 +96,15 @@ async def test_admin_routes_revoke_and_transfer_leadership(call, distinv_cluster
         assert (await call("POST", f"/cluster/{order}", {"server": "nobody"})).status == 404
 
 
+async def test_import_asks_about_a_note_received_by_hand(call):
+    await call("POST", "/receive", {"lines": {"MUG": 7}, "reference": "DN-1"})
+    body = b"reference,sku,quantity\nDN-1,MUG,7\n"
+    asked = await call("POST", "/imports/receive?dry_run=true&happened=true", body=body)
+    skipping = asked.json["questions"][0]["answers"][0]["usage"]
+    report = await call("POST", f"/imports/receive?{skipping}", body=body)
+    assert (report.json["applied"], report.json["without_effect"]) == (0, 1)
+
+
 async def test_import_offers_and_saves_the_names_of_rows_without_a_sku(call):
     body = b"sku,name,on_hand\nMUG,Mug,5\n,Linen apron,4\n"
     asked = await call("POST", "/imports/set?dry_run=true", body=body)

@@ -22,24 +22,26 @@ from distinv.files.booking.documents.attempts import sent_batches
 from distinv.files.booking.documents.deliveries import has_order_dates
 from distinv.files.booking.documents.plan import Plan
 from distinv.files.booking.documents.records import Balance, after_receiving, surplus_of, units_of
-from distinv.files.booking.documents.rules import ALREADY_BOOKED, skip_or_book
-from distinv.files.booking.history.booked_rows import BookedRow, entries_of, rows_in
+from distinv.files.booking.documents.rules import ALREADY_BOOKED, FURTHER_GOODS, skip_or_book
+from distinv.files.booking.history.booked_rows import BookedRow, entries_of, levels_by_hand, rows_in
 from distinv.files.booking.history.marks import UNNUMBERED
 from distinv.files.booking.report.tally import Tally
 from distinv.files.booking.stock.names import ignoring
 from distinv.files.questions import answer, asking
-from distinv.files.reading.rows.import_rows import ImportRow
+from distinv.files.reading.rows.import_rows import ImportRow, key_of
 from distinv.files.reading.rows.spans import OPEN
 from distinv.files.reading.rows.table import Table
 from distinv.import_options import ANY_RECORD, NO_RECORD, RECORD_OF_NOTE
 from distinv.inventory.protocol.commands import Operation, Receive, ReceiveAgainst
-from distinv.inventory.protocol.reasons import TRANSFER, meaning_of
+from distinv.inventory.protocol.reasons import may_settle_record
 from distinv.model import MAIN, Incoming, Question, datetime_of
 
 _ENTERED = Message("whose goods were already entered")
 _WITHOUT_RECORD = Message("book them without an order or shipment")
 _INCOMING = "incoming"
 """The kind of the questions about one record."""
+_BY_HAND = "received:"
+"""The start of a note's key in `documents`. Its plain number answers about earlier imports."""
 
 
 class _Note(NamedTuple):
@@ -76,7 +78,7 @@ class ExpectedGoods:
         self._has_records = False
         self.records: dict[str, Incoming] = {}
         """The records that have been looked up, as if the replaced rows were undone."""
-        self._skus_by_record: dict[str, set[str]] = {}
+        self._balances: dict[str, Balance] = {}
         self._history = records.RecordHistory(backend)
         self._matches: dict[_Note, str] = {}
         self._earlier: list[BookedRow] = []
@@ -86,12 +88,14 @@ class ExpectedGoods:
         self._without_record: set[_Note] = set()
         """The notes that replace rows which had no record."""
         self._orders_with_surplus: set[str] = set()
+        self._further_lines: set[int] = set()
+        """The lines that a person has declared to be further goods."""
         self.outcomes: list[Incoming] = []
         """The records as the import leaves them."""
 
     def _note_of(self, row: ImportRow) -> _Note | None:
         """Return a row's note, or None if it is no delivery, such as a return."""
-        if meaning_of(row.about.reason) not in ("", TRANSFER):
+        if not may_settle_record(row.about.reason):
             return None
         number = row.about.reference or self._reference
         return _Note(number, row.against or self._answers.get(RECORD_OF_NOTE + number, ""))
@@ -122,10 +126,11 @@ class ExpectedGoods:
         for record in found:
             name = record.reference
             self.records[name] = after_receiving(record, self._undone[name])
-            self._skus_by_record[name] = {line.sku for line in self.records[name].lines}
+            self._balances[name] = Balance(self.records[name])
 
     def _has_item(self, name: str, rows: Iterable[ImportRow]) -> bool:
-        return any(row.sku in self._skus_by_record.get(name, ()) for row in rows)
+        balance = self._balances.get(name)
+        return balance is not None and any(row.sku in balance.received for row in rows)
 
     # --- before the rows are compared with the ledger ---------------------------------------------
 
@@ -213,6 +218,36 @@ class ExpectedGoods:
 
     # --- the rows that are still to be booked -----------------------------------------------------
 
+    async def check_numbers(self, rows: Iterable[ImportRow], unsent: Sequence[ImportRow]) -> None:
+        """Ask about the rows that were received by hand under their number, or skip them.
+
+        `rows` includes those that an earlier run has sent, because a rerun must skip the same ones.
+        """
+        notes = await self._backend.run_blocking(partial(self._notes, rows))
+        unsent_lines = {row.line for row in unsent}
+        by_number: defaultdict[str, list[ImportRow]] = defaultdict(list)
+        for note, own_rows in notes.items():
+            has_own_number = note.number not in (UNNUMBERED, self._matches.get(note))
+            is_unsent = any(row.line in unsent_lines for row in own_rows)
+            if has_own_number and (is_unsent or _BY_HAND + note.number in self._answers):
+                by_number[note.number] += [row for row in own_rows if row.quantity > 0]
+        replaced = {(row.entry.reference, row.entry.sku) for row in self._replaced}
+        questions = []
+        for number, levels in (await levels_by_hand(self._backend, by_number)).items():
+            added = [row for row in by_number[number] if (number, row.sku) not in replaced]
+            # An entry at none of the note's locations may stand for any row of its item.
+            elsewhere = {sku for sku, _ in levels - set(map(key_of, added))}
+            entered = [row for row in added if key_of(row) in levels or row.sku in elsewhere]
+            given = self._answers.get(_BY_HAND + number)
+            if given == "skip":
+                self._skip(entered)
+            elif given == "book":
+                self._further_lines.update(row.line for row in entered)
+            elif any(row.line in unsent_lines for row in entered):
+                questions.append(_number_question(number, entered))
+        if questions:
+            raise asking(*questions)
+
     async def check(
         self, rows: Sequence[ImportRow], plan: Plan, import_id: str, booked: Sequence[BookedRow]
     ) -> None:
@@ -222,6 +257,7 @@ class ExpectedGoods:
         """
         if not self._has_records:
             return
+        rows = [row for row in rows if row.line not in self._tally.ignored]
         notes = await self._backend.run_blocking(partial(self._notes, rows))
         by_note: defaultdict[tuple[str, str], set[str]] = defaultdict(set)
         for row in *self._earlier, *booked:
@@ -242,8 +278,9 @@ class ExpectedGoods:
         questions = []
         for name, delivered in by_record.items():
             record = self.records[name]
+            doubted = [row for row in delivered if row.line not in self._further_lines]
             is_answered = name in self._answers
-            if not is_answered and (doubts := await self._doubts(record, delivered, import_id)):
+            if not is_answered and (doubts := await self._doubts(record, doubted, import_id)):
                 is_new_version = any(plan.mark_of(row).origin for row in delivered)
                 questions.append(self._question(name, doubts, is_new_version=is_new_version))
             elif record.source:
@@ -295,6 +332,8 @@ class ExpectedGoods:
     async def _ask_if_entered(
         self, note: _Note, rows: Sequence[ImportRow], finished: Sequence[Balance]
     ) -> Question | None:
+        if all(row.line in self._further_lines for row in rows):
+            return None
         if record := await self._history.finished_by_hand(finished, rows):
             name = record.reference
             text = Message("the same goods were already received by hand for {name!r}", name=name)
@@ -310,10 +349,7 @@ class ExpectedGoods:
         """Ask for the record of the notes that name none, or take the only one that fits."""
         skus = {row.sku for rows in unmatched.values() for row in rows}
         self._keep(await records.list_records(self._backend, "open", skus))
-        balances = {
-            name: Balance(record) for name, record in self.records.items() if record.state == "open"
-        }
-        expecting = records.by_item(balances.values())
+        expecting = records.by_item(self._balances.values())
         if self._against != ANY_RECORD:
             if offered := records.candidates(expecting, unmatched.values()):
                 raise asking(_record_question(offered))
@@ -322,7 +358,7 @@ class ExpectedGoods:
         for note, rows in notes.items():
             if note in unmatched and (question := self._take_fitting(note, rows, expecting)):
                 questions.append(question)
-            if balance := balances.get(self._matches.get(note, "")):
+            if balance := self._balances.get(self._matches.get(note, "")):
                 balance.receive(rows)  # The next note must fit what this one leaves.
         if questions:
             raise asking(*questions)
@@ -457,6 +493,20 @@ def _records_by_number(rows: Iterable[BookedRow]) -> dict[str, set[str]]:
     for row in rows:
         names[row.entry.reference or UNNUMBERED].add(row.mark.document.against)
     return names
+
+
+def _number_question(number: str, entered: Sequence[ImportRow]) -> Question:
+    text = Message(
+        "{name!r} was already received by hand, with {count} of its items, such as {sku!r}. If you "
+        "skip these, book any difference in their quantities by hand",
+        name=number,
+        count=len(units_of(entered)),
+        sku=entered[0].sku,
+    )
+    subject = _BY_HAND + number
+    skip = answer(Message("skip these items, and book any others"), documents={subject: "skip"})
+    book = answer(FURTHER_GOODS, documents={subject: "book"})
+    return Question(_INCOMING, subject, text, (skip, book))
 
 
 def _label(record: Incoming) -> Message:

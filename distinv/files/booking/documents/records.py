@@ -113,16 +113,13 @@ class RecordHistory:
     async def last_delivery_of(self, record: Incoming) -> LastDelivery:
         """Return a record's last delivery, which is empty if it has been archived."""
         seq = record.last_delivery
-        if seq not in self._deliveries:
-            self._deliveries[seq] = await self._read_delivery(seq)
-        return self._deliveries[seq]
-
-    async def _read_delivery(self, seq: int | None) -> LastDelivery:
+        if seq in self._deliveries:
+            return self._deliveries[seq]
         entries = []
         if seq is not None:
             with suppress(InvalidRequest):
                 entries = await entries_of(self._backend, [{"since": seq, "until": seq}])
-        delivery = LastDelivery(Counter(), set(), set())
+        delivery = self._deliveries[seq] = LastDelivery(Counter(), set(), set())
         for entry in entries:
             if entry.delta > 0:
                 delivery.units[entry.sku] += entry.delta

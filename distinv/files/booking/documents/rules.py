@@ -26,7 +26,7 @@ RECENT_US = 14 * 24 * 3_600 * SECOND
 TELLING_ROWS = 5
 """Equal reports of sales with this many rows are taken for a repeat."""
 ALREADY_BOOKED = Message("skip them, because they are already booked")
-_FURTHER_GOODS = Message("book them, because they are further goods")
+FURTHER_GOODS = Message("book them, because they are further goods")
 _IMPORTS_OFFERED = 4
 
 
@@ -60,7 +60,7 @@ def replacing_label(old: BookedDocument) -> Message:
 def skip_or_book(kind: str, name: str, text: str, others: Sequence[Answer] = ()) -> Question:
     """Ask whether some rows are already booked, or are further goods."""
     skip = answer(ALREADY_BOOKED, documents={name: "skip"})
-    book = answer(_FURTHER_GOODS, documents={name: "book"})
+    book = answer(FURTHER_GOODS, documents={name: "book"})
     return Question(kind, name, text, (skip, *others, book))
 
 
@@ -284,7 +284,7 @@ class Rules:
         if len(different) > 1 and (new.number or new.day):
             label = Message("book the difference, because they replace all of these imports")
             answers.append(choosing(label, "replace"))
-        answers.append(choosing(_FURTHER_GOODS, "book"))
+        answers.append(choosing(FURTHER_GOODS, "book"))
         if not self.is_sales or not different:
             return answers
         if len(near) == 1 and contains(new.totals, self.totals_of(near, new)):

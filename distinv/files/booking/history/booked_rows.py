@@ -14,11 +14,18 @@ from distinv.api.history.entries import ledger_as_booked
 from distinv.api.history.latest import entries_at
 from distinv.api.many_lists import rows_of_each
 from distinv.api.paging import pages
-from distinv.files.booking.history.marks import ImportMark, imported_kind, read_mark, undo_reference
+from distinv.files.booking.history.marks import (
+    NO_MARK,
+    ImportMark,
+    imported_kind,
+    read_mark,
+    undo_reference,
+)
 from distinv.files.booking.history.senders import Senders
 from distinv.inventory.protocol.kits import Kits
 from distinv.inventory.protocol.level_key import LevelKey
-from distinv.model import LedgerEntry, Page
+from distinv.inventory.protocol.reasons import may_settle_record
+from distinv.model import TRANSIT, LedgerEntry, Page
 
 MOVEMENTS = ("receive", "adjust", "ship", "fulfill")
 """The kinds of entry that book a row. A sale across partitions is fulfilled."""
@@ -81,6 +88,21 @@ async def rows_in(backend: Backend, entries: Sequence[LedgerEntry]) -> list[Book
     undos = await entries_of(backend, [{"reference": undo_reference(each)} for each in import_ids])
     rows = [row for row in rows if row.mark.import_id in import_ids]
     return _without_reversed(rows, await _reversals_in(backend, [*undos, *entries]))
+
+
+async def levels_by_hand(backend: Backend, numbers: Iterable[str]) -> dict[str, set[LevelKey]]:
+    """Return the levels of the unreversed deliveries under each number that no import has sent."""
+    entries = await entries_of(backend, [{"reference": number} for number in numbers])
+    imported = {(row.entry.seq, row.level) for row in await rows_in(backend, entries)}
+    rows = [BookedRow(entry, NO_MARK, entry.delta) for entry in entries]
+    deliveries = [row for row in rows if imported_kind(row.entry.kind, row.units) == "receive"]
+    levels: dict[str, set[LevelKey]] = {}
+    for row in _without_reversed(deliveries, await _reversals_in(backend, entries)):
+        entry = row.entry
+        has_arrived = row.units and entry.location != TRANSIT and may_settle_record(entry.reason)
+        if has_arrived and entry.reference and (entry.seq, row.level) not in imported:
+            levels.setdefault(entry.reference, set()).add(row.level)
+    return levels
 
 
 async def entries_of(backend: Backend, filters: Iterable[Mapping[str, Any]]) -> list[LedgerEntry]:

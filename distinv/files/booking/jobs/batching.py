@@ -180,6 +180,7 @@ class BatchedFile(Import):
             await self.find_sent_batches()
             rows = await self._backend.run_blocking(self._arrived_rows)
             if not self.is_stopped:
+                await self._expected.check_numbers(self.active_rows(), rows)
                 await self._expected.check(rows, self.plan, self.import_id, self._compared_rows)
                 self.incoming = tuple(self._expected.outcomes)
         if self.kind.name == "set":

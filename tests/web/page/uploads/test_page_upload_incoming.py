@@ -59,6 +59,25 @@ async def test_upload_asks_for_its_order(tab, client):
     assert await received(client) == {"MUG": 7, "CUP": 5}
 
 
+async def test_upload_asks_about_a_note_that_fits_no_order(tab, client):
+    await client.put_item("TEA")
+    await tab.upload(NOTE + "77,TEA,1\n", "receive", location="north")
+    await tab.press("Update the preview", **tab.choice("Always take"))
+    assert "no single order or shipment fits" in tab.text
+    await tab.press("Update the preview", **tab.choice("PO-7"))
+    await tab.press("Book the file")
+    assert await received(client) == {"MUG": 7, "CUP": 5, "TEA": 1}
+
+
+async def test_upload_asks_about_a_note_received_by_hand(tab, client):
+    await client.receive({"MUG": 7}, reference="77")
+    await tab.upload(NOTE, "receive", location="main")
+    assert "already received by hand, with 1 of its items" in tab.text
+    await tab.press("Update the preview", **tab.choice("Skip these items"))
+    await tab.press("Book the file")
+    assert [(await client.level(sku)).on_hand for sku in ("MUG", "CUP")] == [7, 5]
+
+
 async def test_upload_of_a_purchase_order_becomes_a_record(tab, client):
     await tab.upload("Purchase order PO-8\n\nsku,quantity\nMUG,3\n", "receive", location="north")
     await tab.press("Update the preview", **tab.choice("as a purchase order"))
