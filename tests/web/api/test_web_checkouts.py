@@ -302,3 +302,15 @@ async def test_released_path_prefix_stays_valid_beside_a_route_of_that_name(clie
     call = Caller(make_app(client, needs_credential=False, path_prefix=prefix))
     assert (await call("GET", f"{prefix}/items/MUG")).json["sku"] == "MUG"
     assert mugs(await call("PUT", prefix + ORDER, placed(1))) == [1, 0, 0]
+
+
+@pytest.mark.parametrize("number", ["7", "2027/7"])
+async def test_checkout_takes_goods_back_by_the_order_number(call, client, number):
+    checkout = Checkout(client, "web")
+    await checkout.ship(number, await checkout.reserve(number, {"MUG": 3}))
+    path = f"/checkouts/web/{number}/take-back"
+    for _ in range(2):
+        response = await call("POST", path, {"lines": {"MUG": 1}}, idempotency_key="return-1")
+        assert response.status == 200
+        await checkout.take_back(number, {"MUG": 1}, location="back", idempotency_key="return-2")
+    assert [(await client.level("MUG", location=at)).on_hand for at in ("main", "back")] == [1, 4]

@@ -15,6 +15,7 @@ ALWAYS = {
     "/dispatch": ONE | {"source": "main", "destination": "annex", "reference": "truck-3"},
     "/reverse/{seq}": ONE,
     "/take-back": ONE | {"order": "1001"},
+    "/checkouts/{shop}/{order}/take-back": ONE,
     "/execute": {"ops": [{"op": "ship"} | ONE]},
 }
 SOMETIMES = {
@@ -38,8 +39,10 @@ async def stocked(call):
 async def test_post_that_moves_stock_needs_an_idempotency_key(stocked):
     sale = (await stocked("POST", "/ship", ONE)).json
     await stocked("POST", "/ship", ONE | {"reference": "1001"})
+    await stocked("POST", "/receive", ONE)
+    await stocked("POST", "/ship", ONE | {"reference": "checkout:web:7"})
     for route, body in (ALWAYS | SOMETIMES).items():
-        path = route.format(id=1, seq=sale["seq"])
+        path = route.format(id=1, seq=sale["seq"], shop="web", order=7)
         before = (await stocked("GET", "/digest")).json
         refused = await stocked("POST", path, body, idempotency_key=None)
         assert (refused.status, refused.code) == (400, "idempotency_key_required"), route
