@@ -58,6 +58,7 @@ def test_with_paths_changes_no_other_value():
             "'with put_item': create it with `distinv items put` first.",
         ),
         (error_of(Reason.NO_LOCATION_YET, "{}"), "'{}': create it with `distinv locations put`"),
+        (error_of(Reason.RETURN_LOCATION_DELETED, "lot"), "Pass --location to"),
         (error_of(Reason.NOTHING_STAYS_OPEN), "Use `distinv release`"),
         (error_of(Reason.NOT_A_SALE, 7), "--no-restock"),
         (error_of(Reason.COUNT_OUTDATED, 2, "A", "main", 1), "`distinv count remove`"),

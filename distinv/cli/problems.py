@@ -51,6 +51,8 @@ _SPELLINGS = {
     "update=True": "--update",
     "`against`": "--against",
     "`goods`": "--goods",
+    "Pass location=": "Pass --location",
+    "Checkout.take_back, or ": "",
     "but occurred_at": "but --occurred-at",
     "up_to or multiple": "--up-to or --multiple",
     "up_to": "--up-to",

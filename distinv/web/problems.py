@@ -33,6 +33,8 @@ from distinv.inventory.protocol.rejections import Reason
 _SPELLINGS = {
     "happened=True": '`"happened": true`',
     "update=True": '`"update": true`',
+    "Pass location=": "Pass `location`",
+    "Checkout.take_back": "POST /checkouts/SHOP/NUMBER/take-back",
     "expect or dispatch": "POST /expect or /dispatch",
     "dispatch, receive or close_incoming": "POST /dispatch, /receive or /incoming/REFERENCE/close",
     "they are lost, or have returned": "they are `lost` or `returned`, with `goods`",

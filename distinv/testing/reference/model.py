@@ -138,6 +138,7 @@ class ReferenceModel:
             failed_index = max(0, len(state.effects.operations) - 1)
             error = rejection.error | {"seq": state.seq, "operation": failed_index}
             return Result(error, error)
+        state.effects.key = key or ""
         state.history[state.seq] = state.effects
         if state.archived_to != self.state.archived_to:
             self._keys = {

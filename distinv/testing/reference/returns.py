@@ -64,15 +64,21 @@ def take_back(
     if not parcels:
         raise Rejection("not_found")
     left = _total(parcels)
+    received = _received(state, order)
     if lines:
         parts = in_parts(state, lines, by_sku(left), knows_kits=True)
         wanted = Counter(placed(sums(parts, NO_LOCATION), left, MAIN))
+        if state.books_once and not _has_archived_parcel(state, order):
+            _check_not_received(wanted, left, received)
         check_within(wanted, left)
-    elif _has_archived_parcel(state, order) or _may_be_back(state, order, left):
+    elif _has_archived_parcel(state, order) or received & by_sku(left):
         raise Rejection("rejected")
     elif not (wanted := left):
         raise Rejection("quantity_exceeded", shortages=[])
-    if location is not None and state.about["reason"].lower() == "correction":
+    is_correction = state.about["reason"].lower() == "correction"
+    if state.books_once and not is_correction:
+        _check_not_imported(state, order, by_sku(wanted), has_lines=bool(lines))
+    if location is not None and is_correction:
         if {shipped_from for _, shipped_from in wanted} != {location}:
             raise Rejection("rejected")
         location = None
@@ -135,16 +141,56 @@ def _total(parcels: dict[int, Counter[LevelKey]]) -> Counter[LevelKey]:
     return sum(parcels.values(), Counter())
 
 
-def _may_be_back(state: State, order: str, left: Counter[LevelKey]) -> bool:
-    """Return whether an item that is left of an order has also been received as its return."""
-    shipped = {sku for sku, _ in left}
-    for effects in state.history.values():
-        for entry in effects.entries:
-            is_receipt = entry["kind"] in ("receive", "adjust") and entry["delta"] > 0
-            is_return = entry["reference"] == order and entry["reason"].lower() in _PUT_BACK_REASONS
-            if is_receipt and is_return and entry["sku"] in shipped:
-                return True
-    return False
+def _received(state: State, order: str) -> Counter[str]:
+    """Return the units that were received or adjusted as returns of an order."""
+    units: Counter[str] = Counter()
+    for seq, effects in state.history.items():
+        entries = [entry for entry in effects.entries if entry["kind"] in ("receive", "adjust")]
+        own = [entry for entry in entries if entry["reason"].lower() in _PUT_BACK_REASONS]
+        units += _still_added(state, seq, own, order)
+    return units
+
+
+def _still_added(state: State, seq: int, entries: list[Row], reference: str) -> Counter[str]:
+    """Return the increases under a reference, as far as their command has not been reversed."""
+    added: Counter[str] = Counter()
+    for entry in entries:
+        if entry["reference"] == reference and entry["delta"] > 0:
+            added[entry["sku"]] += entry["delta"]
+    if not added or not state.books_once:
+        return added
+    deltas = allowances.part_deltas(state, seq)
+    left = allowances.left(state, seq)
+    return added & by_sku({part.level: left[part] for part in left if deltas[part] >= 0})
+
+
+def _check_not_received(
+    wanted: Counter[LevelKey], left: Counter[LevelKey], received: Counter[str]
+) -> None:
+    """Check each received item as a whole, under the last of its wanted levels."""
+    levels = {sku: (sku, location) for sku, location in wanted if received[sku]}
+    asked = by_sku(wanted)
+    allowed = by_sku(left) - received
+    asked_at = {level: asked[sku] for sku, level in levels.items()}
+    check_within(asked_at, {level: allowed[sku] for sku, level in levels.items()})
+
+
+def _check_not_imported(state: State, order: str, asked: Counter[str], *, has_lines: bool) -> None:
+    """Reject goods that an import of orders has returned under the same reference."""
+    reference = state.about["reference"] or order
+    sales = _parcels(state, order)
+    imported: Counter[str] = Counter()
+    for seq, effects in state.history.items():
+        if effects.key.startswith("import-order/"):
+            of_order = [index for index, origin in effects.origins.items() if origin.seq in sales]
+            entries = [effects.entries[index] for index in of_order]
+            entries += [entry for entry in effects.entries if entry["kind"] == "receive"]
+            own = [entry for entry in entries if entry["reason"] == "returned"]
+            imported += _still_added(state, seq, own, reference)
+    if reference != order and imported & asked:
+        raise Rejection("rejected")
+    if has_lines and any(units <= imported[sku] for sku, units in asked.items()):
+        raise Rejection("rejected")
 
 
 def _has_archived_parcel(state: State, order: str) -> bool:

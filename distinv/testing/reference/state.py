@@ -177,6 +177,7 @@ class Effects:
     subjects: list[tuple[str, Row]] = Factory(list)
     """The table and new value of each changed row other than a level. Watches report these too."""
     time_us: int = 0
+    key: str = ""
 
     def has_operation(self, kind: str) -> bool:
         return any(operation["kind"] == kind for operation in self.operations)

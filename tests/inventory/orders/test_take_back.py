@@ -99,9 +99,20 @@ def test_no_parcel_returns_if_an_older_one_cannot(shop: CheckedStore) -> None:
     shop.ship({"A": 2}, location="back", reference="1001")
     shop.ship({"B": 1}, reference="1001")
     shop.delete_location("back")
-    with pytest.raises(UnknownLocation):
+    with pytest.raises(UnknownLocation, match=r"'back', which has been deleted\. Pass location="):
         shop.take_back("1001")
     assert shop.take_back("1001", location="main").levels[0].on_hand == 5
+
+
+def test_deleted_location_is_to_be_created_only_if_no_goods_go_there(shop: CheckedStore) -> None:
+    shop.receive({"A": 2}, location="back")
+    sale = shop.ship({"A": 2}, location="back", reference="1001")
+    shop.delete_location("back")
+    with pytest.raises(UnknownLocation, match="Pass location="):
+        shop.reverse(sale, {"A": 1})
+    for options in {"reason": "correction"}, {"restock": False}:
+        with pytest.raises(UnknownLocation, match="put_location"):
+            shop.take_back("1001", **options)
 
 
 def test_reversal_under_any_reference_counts(shop: CheckedStore, parcels: list[int]) -> None:
@@ -250,7 +261,7 @@ def test_malformed_return_is_refused(arguments: Any) -> None:
 
 def test_order_without_shipments_is_not_found(shop: CheckedStore) -> None:
     shop.reserve({"A": 1}, reference="1001", commit=True)
-    with pytest.raises(NotFound):
+    with pytest.raises(NotFound, match=r"Checkout\.take_back"):
         shop.take_back("1001")
 
 

@@ -8,6 +8,7 @@ from support.sweeps import sweep
 
 from distinv import DistinvError, calls
 from distinv.config import Limits
+from distinv.inventory.protocol.history import ORDER_KEY
 from distinv.testing.reference.archiving import ARCHIVE
 from distinv.testing.reference.catalog import draw_components
 from distinv.testing.reference.model import OPENING, ReferenceModel, build, plain
@@ -64,6 +65,8 @@ def test_store_and_model_agree_on_returns_before_and_after_an_upgrade(seed):
             model.pass_time(log.now_us)
             operations = draw_command(draw, model.state) if step else OPENING
             key = f"key-{step}" if step > 100 else None  # A key would prevent an archive.
+            if key and step % 2:
+                key = ORDER_KEY + key
             expected = model.execute(operations, key).receipt
             assert receipt_of(log, operations, key) == expected, operations
         assert log.machine.problems() == []

@@ -314,3 +314,5 @@ async def test_checkout_takes_goods_back_by_the_order_number(call, client, numbe
         assert response.status == 200
         await checkout.take_back(number, {"MUG": 1}, location="back", idempotency_key="return-2")
     assert [(await client.level("MUG", location=at)).on_hand for at in ("main", "back")] == [1, 4]
+    unknown = await call("POST", "/take-back", {"order": number}, idempotency_key="return-3")
+    assert "POST /checkouts/SHOP/NUMBER/take-back" in unknown.json["detail"]
