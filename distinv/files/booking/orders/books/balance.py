@@ -4,7 +4,7 @@ Units are `Counter`s: `a - b` stops at 0, `a & b` is the minimum, and `a <= b` c
 """
 
 from collections import Counter
-from collections.abc import Container, Iterable
+from collections.abc import Callable, Container, Iterable
 from typing import Literal, TypeAlias
 
 from attrs import Factory, define
@@ -104,6 +104,14 @@ class OrderBalance:
             self.cancelled -= reinstated
             self.back -= by_sku(reinstated)
             self.amended += reinstated
+
+    def is_undone_but_for_returns(self, is_undone: Callable[[BookedOperation], bool]) -> bool:
+        """Return whether undos have left only the units that had come back."""
+        if not self.sold_by or self.open or self.reserved:
+            return False
+        if any(units.total() for units in self.reversible.values()):
+            return False
+        return all(map(is_undone, self.sold_by))
 
     def comparable(self, units: Counter[LevelKey]) -> Counter[LevelKey]:
         """Return booked units as the file would list them: all at `MAIN` if it has no locations.

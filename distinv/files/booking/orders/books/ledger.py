@@ -613,4 +613,5 @@ def _movement(
         unlisted=mark.unlisted,
         has_left=is_sale and (mark.document.stage == LEFT or says_shipped(mark.day)),
         is_put_back=kind == "cancellation" and about.reason == CANCELLED,
+        is_correction=not is_sale and about.reason in ("", CORRECTION),
     )

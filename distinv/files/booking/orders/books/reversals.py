@@ -49,6 +49,8 @@ class BookedOperation:
     """See `ImportMark.unlisted`."""
     is_put_back: bool = False
     """See `TakeBack.is_put_back`."""
+    is_correction: bool = False
+    """Whether a reversal says that the goods never left."""
     is_only_recorded: bool = False
     """Whether `deltas` has goods that added no stock. See `TakeBack.adds_stock`."""
     is_parcel: bool = False
@@ -255,19 +257,29 @@ class Chains:
 
 
 def _remove_undone(sale: SalePart, chain: Sequence[SalePart]) -> None:
-    """Remove the items that an undo has taken back from a sale, along with their returns.
+    """Remove the items that an undo has taken back from a sale, along with their corrections.
 
-    The next import then sells them as new, instead of taking them for returned.
+    The next import then sells them as new, instead of taking them for returned. Units that a
+    customer has returned since stay sold and back, because that import may not list their return.
     """
     back = [part for part in chain if not part.is_out]
     undone_skus = _undone_skus(sale, back)
     for part in back:
+        if _is_later_return(part.movement, sale.movement):
+            continue
         void: Counter[LevelKey] = Counter()
         for (sku, location), units in part.left.items():
             if sku in undone_skus:
                 void[sku, location] = units
         sale.units = sale.units - void
         part.left = part.left - void
+
+
+def _is_later_return(reversal: BookedOperation, sale: BookedOperation) -> bool:
+    """Return whether goods of a sale have really come back, other than by its own import."""
+    if sale.kind != "sale" or reversal.kind != "return":
+        return False
+    return not reversal.is_correction and reversal.import_id != sale.import_id
 
 
 def _undone_skus(sale: SalePart, back: Sequence[SalePart]) -> set[str]:

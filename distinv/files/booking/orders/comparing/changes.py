@@ -186,6 +186,8 @@ class ChangeCheck:
         is_separate_return = order.rows.keys() - {"void"} == {"return"}
         if is_separate_return:
             text = _other_return(comparison, self.other_dates)
+        elif comparison.booked.is_undone_but_for_returns(self.ledger.is_undone):
+            text = None  # The file may correct the undone one, so its lines need not match.
         else:
             text = _other_sale(comparison, self.other_dates)
             text = text or self._doubt_about_new_sale(comparison)

@@ -205,6 +205,8 @@ class Restocking:
             return []
         if not plan.is_amendment and not self._ledger.is_cancelled(order.reference):
             return []
+        if self._ledger.balance(order.reference).is_undone_but_for_returns(self._ledger.is_undone):
+            return []  # The undone units are sold again at their own time.
         booked_us = self._ledger.last_booked_us(order.reference)
         rows = [row for row in plan.sale if not row.is_placed]
         return [row for row in rows if (row.about.occurred_at_us or 0) <= booked_us]
