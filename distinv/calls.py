@@ -15,6 +15,7 @@ from distinv.api import calls as _calls
 
 # Mypy does not follow `__all__ +=`, so each topic is imported from its own module.
 from distinv.api.builders.catalog import *  # noqa: F403
+from distinv.api.builders.incoming import *  # noqa: F403
 from distinv.api.builders.reservations import *  # noqa: F403
 from distinv.api.builders.stock import *  # noqa: F403
 from distinv.api.builders.stocktakes import *  # noqa: F403

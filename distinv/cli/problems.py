@@ -48,6 +48,7 @@ _ADVICE: dict[type[DistinvError], str] = {
 """Advice for command-line users, by error type."""
 _SPELLINGS = {
     "happened=True": "--happened",
+    'against="': '--against "',
     "update=True": "--update",
     "`against`": "--against",
     "`goods`": "--goods",

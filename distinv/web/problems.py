@@ -18,6 +18,7 @@ from distinv._util.messages import (
     text_of,
     translate,
 )
+from distinv.api.json_values import plain
 from distinv.errors import (
     AnswerNeeded,
     DistinvError,
@@ -32,6 +33,8 @@ from distinv.inventory.protocol.rejections import Reason
 
 _SPELLINGS = {
     "happened=True": '`"happened": true`',
+    'against="{}"': '`"against": "{}"`',
+    'against="none"': '`"against": "none"`',
     "update=True": '`"update": true`',
     "Pass location=": "Pass `location`",
     "Checkout.take_back": "POST /checkouts/SHOP/NUMBER/take-back",
@@ -111,8 +114,12 @@ def answers_as_json() -> Iterator[None]:
     try:
         yield
     except AnswerNeeded as error:
-        asked = [questions.respelled(question, json.dumps) for question in error.questions]
+        asked = [questions.respelled(question, _as_json) for question in error.questions]
         raise questions.asking(*asked) from None
+
+
+def _as_json(options: Mapping[str, Any]) -> str:
+    return json.dumps(plain(options))
 
 
 def error_response(rejection: RequestError) -> JSONResponse:

@@ -126,7 +126,7 @@ def operation_cases(shop: PreparedStore) -> dict[str, BaseOperation]:
         "release if held": c.ReleaseIfHeld(shop.held),
         "fulfill": c.Fulfill(shop.held),
         "fulfill lines": c.FulfillLines(shop.held, mug),
-        "receive": c.Receive(mug, "main"),
+        "receive": c.Receive(mug, "main").without_record(),
         "receive with reorder point": c.Receive((c.LineRow("MUG-LOW", 500),), "main"),
         "receive for backorder": c.Receive((c.LineRow("MUG-AWAITED", 1),), "main"),
         "ship": c.Ship(mug, "main"),
@@ -156,6 +156,9 @@ def operation_cases(shop: PreparedStore) -> dict[str, BaseOperation]:
         "expect": c.Expect(mug, "main", None, None, False, c.Metadata(reference="PO-NEW")),
         "update order": c.Expect(mug, None, None, None, True, c.Metadata(reference="PO-MUG")),
         "dispatch": c.Dispatch(mug, "main", "outlet", None, c.Metadata(reference="truck-new")),
+        "expect if version": c.ExpectIfVersion(
+            mug, None, None, None, 0, c.Metadata(reference="PO-NEW")
+        ),
         "receive order": c.ReceiveAgainst(mug, None, "PO-MUG"),
         "receive by reference": c.Receive(mug, "main", c.Metadata(reference="PO-MUG")),
         "receive shipment": c.ReceiveAgainst(mug, None, "truck-MUG"),
@@ -203,6 +206,9 @@ def query_cases(shop: PreparedStore) -> dict[str, BaseQuery]:
         "reorders": q.ReordersQuery("", None, "MUG", PAGE),
         "reorders by prefix and location": q.ReordersQuery("MUG", "outlet", None, PAGE),
         "reorders by location": q.ReordersQuery("", "outlet", None, PAGE),
+        "delivery": q.DeliveryQuery(
+            c.ReceiveAgainst((c.LineRow("MUG", 1),), None, "PO-MUG"), "", 0
+        ),
         "record": q.IncomingQuery("PO-MUG"),
         "open records": q.IncomingQuery(state=IncomingState.OPEN, limit=PAGE),
         "records": q.IncomingQuery(limit=PAGE),

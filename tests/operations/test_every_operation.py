@@ -31,6 +31,7 @@ from distinv.inventory.protocol.commands import (
     Command,
     Dispatch,
     Expect,
+    ExpectIfVersion,
     Kind,
     Metadata,
     SetMemo,
@@ -152,7 +153,10 @@ def test_command_requires_exactly_the_permission_it_declares(name):
 def changed_locations(record):
     found = set()
     for effect in record.effects:
-        if effect.kind == Kind.REVISE_INCOMING:  # Only the movement that follows needs a right.
+        # A source needs no right for the goods that it sends to a branch, or takes back from there.
+        if effect.kind == Kind.REVISE_INCOMING:
+            if effect.subject and effect.subject.figure == "received":
+                found.add(effect.subject.row.location)
             continue
         found |= {line.location for line in effect.lines}
         if isinstance(effect.subject, ReservationRow):
@@ -479,7 +483,8 @@ async def test_partitions_apply_a_command_fully_or_reject_it(name):
                     # Partitions have no kits, records or reorder rules.
                     form = type(operation_of(steps[: done + 1]))
                     if not (
-                        arguments.get("components") or form in (Expect, Dispatch, SetReorderRule)
+                        arguments.get("components")
+                        or form in (Expect, ExpectIfVersion, Dispatch, SetReorderRule)
                     ):
                         raise
                     steps = steps[:done]
@@ -517,6 +522,7 @@ def query_examples():
         queries.ReversalsQuery("order"),
         queries.LastReversalsQuery((1,)),
         queries.ItemsQuery(("MUG",)),
+        queries.DeliveryQuery(calls.receive({"MUG": 1}, against="PO-7").operations[0], "key", 1),
     ]
 
 

@@ -6,7 +6,7 @@ from typing import Literal, Unpack
 from attrs import evolve
 from msgspec.structs import replace
 
-from distinv.api.arguments import as_happened, flag, metadata_of, rows_of, text, text_id
+from distinv.api.arguments import as_happened, exact_int, flag, metadata_of, rows_of, text, text_id
 from distinv.api.builders.base import Call, CommandOptions, call_of
 from distinv.api.values import receipt_of
 from distinv.errors import InvalidRequest
@@ -24,6 +24,7 @@ def expect(
     supplier: str | None = None,
     due: date | None = None,
     update: bool = False,
+    if_version: int | None = None,
     **options: Unpack[CommandOptions],
 ) -> Call[Receipt]:
     """Record a purchase order, whose number is the `reference`.
@@ -37,16 +38,22 @@ def expect(
         due: Day on which the goods should arrive.
         update: If the order exists, state all of it again, and reopen it. Units that were received
             still count. An omitted location, supplier or date keeps its value.
+        if_version: Like `update`, but only if the order still has this `version`, which each
+            delivery changes too. An order that does not exist has version 0.
         **options: See `CommandOptions`. `reference` is required.
 
     Raises:
         AlreadyExists: The reference belongs to a shipment, or to an order and `update` is false.
         ItemDiscontinued: The order has more of a discontinued item than before.
+        StaleVersion: The order has another version than `if_version`.
         UnknownItem: An item does not exist.
         UnknownLocation: The location does not exist.
     """
-    terms = text(location), text(supplier), _day(due), flag("update", update)
-    operation = commands.Expect(rows_of(lines), *terms, metadata_of(options))
+    terms = rows_of(lines), text(location), text(supplier), _day(due)
+    about = metadata_of(options)
+    operation: commands.Operation = commands.Expect(*terms, flag("update", update), about)
+    if if_version is not None:
+        operation = commands.ExpectIfVersion(*terms, exact_int(if_version), about)
     return _call_of_record(operation, options)
 
 
@@ -97,6 +104,7 @@ def close_incoming(
     Raises:
         UnknownIncoming: There is no such record.
         Rejected: `goods` is missing for goods in transit, or is given for a purchase order.
+        AnswerNeeded: A count at the source may include the returned goods, as for `receive`.
     """
     reference = text_id(incoming)
     about = metadata_of(options)

@@ -27,7 +27,7 @@ async def entries_at(
     """Return the entries of each level since its time, but no more than its latest `limit`."""
     earliest_us = min(since_us.values(), default=0)
     clusters = dict.fromkeys(backend.cluster_of(sku) for sku, _ in since_us)
-    first_seqs = {cluster: await _seq_before(cluster, earliest_us) for cluster in clusters}
+    first_seqs = {cluster: await seq_before(cluster, earliest_us) for cluster in clusters}
     # A blocking client runs the searches with another backend, so they look their seqs up by SKU.
     seq_by_sku = {sku: first_seqs[backend.cluster_of(sku)] for sku, _ in since_us}
 
@@ -43,7 +43,7 @@ async def entries_at(
     return [entry for entries in found for entry in entries]
 
 
-async def _seq_before(cluster: Backend, time_us: int) -> int | None:
+async def seq_before(cluster: Backend, time_us: int) -> int | None:
     """Return a value of the filter `since` that leaves out no entry from a time on.
 
     The servers would have to search for a time again in each query.

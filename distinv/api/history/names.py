@@ -6,9 +6,11 @@ from distinv.inventory.protocol.history import (
     DEFAULT_REASONS,
     KIND_NAMES,
     ORDER_KEY,
+    PAGE_KEY,
     RETURNED,
     SALE_KINDS,
     UNDO_REFERENCE,
+    UNNUMBERED,
 )
 from distinv.inventory.protocol.kinds import Kind
 from distinv.model import LedgerEntry
@@ -19,9 +21,11 @@ __all__ = [
     "ENTRY_KINDS",
     "LISTED_SHORTFALL",
     "ORDER_KEY",
+    "PAGE_KEY",
     "RETURNED",
     "SALE_ENTRY_KINDS",
     "UNDO_REFERENCE",
+    "UNNUMBERED",
     "Kind",
     "is_count",
 ]

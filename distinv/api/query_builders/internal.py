@@ -8,6 +8,7 @@ from distinv.api.past_arguments import split_cursor
 from distinv.api.query_builders.base import PreparedQuery, ReadOptions, prepare, prepare_page
 from distinv.api.values import Resolution, resolution_of
 from distinv.inventory.protocol import queries, query_results
+from distinv.inventory.protocol.commands import Receive, ReceiveAgainst
 from distinv.inventory.protocol.incoming import IncomingRow
 from distinv.inventory.protocol.kits import Components
 from distinv.inventory.protocol.outcomes import ItemRow, LevelRow
@@ -16,6 +17,7 @@ from distinv.model import Cursor, Page
 __all__ = [
     "UnknownNames",
     "command_at",
+    "delivery_checks",
     "history",
     "incoming_rows",
     "item_rows",
@@ -107,6 +109,13 @@ def unknown(skus: Sequence[str], locations: Sequence[str] = ()) -> PreparedQuery
 def latest_counts(keys: Sequence[tuple[str, str]]) -> PreparedQuery[query_results.LatestCounts]:
     """Find the latest physical count of up to 1,000 (sku, location) pairs."""
     return prepare(queries.LatestCountsQuery(tuple(keys)), {}, _expect(query_results.LatestCounts))
+
+
+def delivery_checks(
+    delivery: Receive | ReceiveAgainst, key: str, now_us: int
+) -> PreparedQuery[Any]:
+    """Raise the error with which the servers would refuse a delivery; see `api.deliveries`."""
+    return prepare(queries.DeliveryQuery(delivery, key, now_us), {}, _expect(query_results.Number))
 
 
 def reversals(reference: str) -> PreparedQuery[tuple[int, ...]]:

@@ -16,7 +16,7 @@ from distinv.cli.connection import with_client
 from distinv.cli.inventory.amounts import explain_lines, look_up_units
 from distinv.cli.inventory.lines import TypedLine, convert_lines, parse_line
 from distinv.cli.inventory.tables import show_page, show_receipt
-from distinv.errors import DistinvError, InsufficientStock, QuantityExceeded
+from distinv.errors import AnswerNeeded, DistinvError, InsufficientStock, QuantityExceeded
 
 if TYPE_CHECKING:
     from distinv.client.client import InventoryClient
@@ -29,7 +29,17 @@ _PAGE_ROWS = 1_000
 
 def sends(method: str, show: Callable[[argparse.Namespace, Any], int] = show_receipt) -> Handler:
     """Return a handler that calls a method, and prints its result with `show`."""
-    return lambda options: show(options, call(options, method))
+
+    def run(options: argparse.Namespace) -> int:
+        try:
+            result = call(options, method)
+        except AnswerNeeded as error:
+            from distinv.cli.files.commands import report_questions
+
+            return report_questions(options, error)
+        return show(options, result)
+
+    return run
 
 
 def lists(method: str, key: str, columns: Sequence[str]) -> Handler:

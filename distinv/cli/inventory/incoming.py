@@ -12,7 +12,7 @@ from distinv.cli.inventory.amounts import measured_item, print_quantities
 from distinv.cli.inventory.common import add_command
 from distinv.cli.inventory.handlers import read_pages, sends
 from distinv.cli.inventory.tables import show_limited
-from distinv.cli.options import Commands
+from distinv.cli.options import Commands, whole
 from distinv.cli.output import print_json
 from distinv.cli.problems import DONE
 from distinv.cli.times import day
@@ -35,6 +35,8 @@ def add_to(commands: Commands) -> None:
         action="store_true",
         help="state an existing order again, and reopen it; omitted options keep their values",
     )
+    text = "like --update, but require the order to have this version"
+    expect.add_argument("--if-version", type=whole, help=text)
     text = "send goods that arrive later, as the shipment --reference"
     dispatch = add_command(commands, "dispatch", sends("dispatch"), text)
     common.add_lines(dispatch, "an item and its quantity")

@@ -21,7 +21,7 @@ For example, a shop has had 10 mugs since the morning, and enters four commands 
 `machine.StateMachine` is the class that servers and stores use. It adds queries to `entries`.
 Reservations are in `holds`, counts of many items in `stocktake`, and reversals in `reversals`.
 `returns` finds the shipments of an order that comes back. Purchase orders and shipments between
-locations are in `incoming`.
+locations are in `incoming`, and `delivery_checks` keeps their goods from being booked twice.
 The rules that later protocols have replaced are in the package `inventory.migrations`.
 
 The code uses these words:

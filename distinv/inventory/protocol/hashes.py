@@ -9,7 +9,13 @@ from typing import TypeAlias
 
 import msgspec
 
-from distinv.inventory.protocol.commands import AmendIfUnchanged, Command, LineRow, Operation
+from distinv.inventory.protocol.commands import (
+    AmendIfUnchanged,
+    Command,
+    ExpectIfVersion,
+    LineRow,
+    Operation,
+)
 
 _encode = msgspec.msgpack.Encoder().encode
 _EMPTY_HASH = blake2b(digest_size=16)
@@ -67,8 +73,8 @@ def payload_hash(command: Command) -> bytes:
     """
     parts: list[object] = []
     for operation in command.operations:
-        if type(operation) is AmendIfUnchanged:
-            # A retry may have read the reservation again, after the first attempt had changed it.
+        if type(operation) is AmendIfUnchanged or type(operation) is ExpectIfVersion:
+            # A retry may have read the order again, after the first attempt had changed it.
             operation = operation.without_condition()
         about = operation.about
         tag, has_lines, location_field, names = _layout_of(type(operation))

@@ -12,7 +12,7 @@ from distinv.testing.reference.rows import Row, matching
 from distinv.testing.reference.state import NominalUnits, State
 from distinv.testing.reference.timeline import NOW, Event, Instant, LineParts, Occurrence
 
-_LATE_AFTER_US = 5 * 60 * 1_000_000
+LATE_AFTER_US = 5 * 60 * 1_000_000
 """A younger request always changes `on_hand`, so that a slow clock cannot hide a sale."""
 
 
@@ -32,7 +32,7 @@ def movement_occurrence(state: State) -> Occurrence:
     occurred_us = _stated_time(state)
     if occurred_us is None:
         return NOW
-    if state.time_us - occurred_us < _LATE_AFTER_US and not state.has_happened:
+    if state.time_us - occurred_us < LATE_AFTER_US and not state.has_happened:
         return NOW
     return Occurrence(time_us=occurred_us)
 

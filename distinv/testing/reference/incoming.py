@@ -7,17 +7,20 @@ location `TRANSIT`.
 from collections import Counter
 from collections.abc import Container, Iterable, Mapping
 from datetime import date
+from itertools import starmap
 
 from attrs import evolve
 
 from distinv.model import MAIN, TRANSIT, Line
 from distinv.testing.reference.counting import book
 from distinv.testing.reference.declarations import Draw, command, query
+from distinv.testing.reference.deliveries import check_arrival, check_departed, check_uncounted
 from distinv.testing.reference.quantities import LevelKey, Lines, Quantities, by_sku, sums
 from distinv.testing.reference.records import Figure, Record, RecordFigure, RecordLine
 from distinv.testing.reference.rejections import Rejection, check_within, find
 from distinv.testing.reference.rows import Row, matching
 from distinv.testing.reference.state import State
+from distinv.wire.versions import Since
 
 _OTHER_MEANINGS = ("returned", "correction", "count", "cancelled", "canceled", "delivery corrected")
 _LOSSES = ("damaged", "expired", "shrinkage", "own use")
@@ -25,7 +28,7 @@ _LOSSES = ("damaged", "expired", "shrinkage", "own use")
 
 def _draw_order(draw: Draw, state: State) -> Row:
     is_update = draw.one(False, False, True)
-    return {
+    order: Row = {
         "lines": draw.lines((1, 2, 3, 5)),
         "reference": draw.record(state) if is_update else draw.new_record(state),
         "location": draw.one(None, draw.location()),
@@ -33,6 +36,11 @@ def _draw_order(draw: Draw, state: State) -> Row:
         "due": draw.due(),
         "update": is_update,
     }
+    if is_update and state.protocol >= Since.BOOKED_ONCE:
+        known = state.records.get(order["reference"])
+        version = known.version if known else 0
+        order["if_version"] = draw.one(None, None, version, version, version + 1)
+    return order
 
 
 @command(_draw_order, after="put_item")
@@ -43,12 +51,16 @@ def expect(
     supplier: str | None = None,
     due: date | None = None,
     update: bool = False,
+    if_version: int | None = None,
 ) -> None:
     """Create a purchase order, or state all of it again. Its received units stay."""
     before = state.records.get(state.about["reference"])
+    version = before.version if before else 0
+    if if_version not in (None, version):
+        raise Rejection("stale_version", current=version)
     if before is None:
         before = _new_record(state, MAIN)
-    elif before.source or not update:
+    elif before.source or (not update and if_version is None):
         raise Rejection("already_exists")
     location = location or before.location
     stated = {}
@@ -72,6 +84,7 @@ def start_shipment(
 ) -> None:
     """Create the record of a dispatch."""
     shipment = evolve(_new_record(state, destination), source=source, due=due)
+    shipment = evolve(shipment, left_at=state.about["occurred_at"])
     _check_room(state, shipment, len(leaving))
     if TRANSIT not in state.locations:
         state.locations[TRANSIT] = {"name": TRANSIT, "sellable": False, "version": state.seq}
@@ -86,10 +99,19 @@ def draw_delivery(draw: Draw, state: State) -> Row:
     everything = [Line(sku, units) for (sku, _), units in record.incoming.items()]
     lines = draw.one(everything, []) or draw.part(record.incoming)
     location = draw.one(record.location, record.location, draw.location())
+    earlier = state.history.get(record.last_delivery or 0)
+    if earlier and earlier.deliveries and draw.one(False, True):  # A note is entered again.
+        (reference, number), (units, *_) = next(iter(earlier.deliveries.items()))
+        return {"lines": [*starmap(Line, units.items())], "against": reference, "reference": number}
     if draw.one(True, True, False):
         return {"lines": lines, "against": reference, "location": draw.one(None, location)}
     reason = draw.one(None, None, None, "Transfer", "late truck", "returned")
     return {"lines": lines, "reference": reference, "location": location, "reason": reason}
+
+
+def may_settle(state: State) -> bool:
+    """Return whether the reason of a `receive` leaves it a delivery."""
+    return state.about["reason"].lower() not in (*_OTHER_MEANINGS, *_LOSSES)
 
 
 def named_record(state: State, lines: Lines, location: str) -> Record | None:
@@ -98,7 +120,7 @@ def named_record(state: State, lines: Lines, location: str) -> Record | None:
     levels = sums(lines, location)
     if record is None or not any(sku in record.lines for sku, _ in levels):
         return None
-    if state.about["reason"].lower() in (*_OTHER_MEANINGS, *_LOSSES):
+    if not may_settle(state):
         return None
     if _was_finished(state, record) or any(name != record.location for _, name in levels):
         raise Rejection("rejected")
@@ -117,11 +139,15 @@ def settle_record(state: State, record: Record, lines: Lines, location: str) -> 
         is_unwanted = state.items[sku]["discontinued"] and not record.line(sku).expected
         if is_unwanted and not state.has_happened:
             raise Rejection("item_discontinued")
+    if state.books_once:
+        check_arrival(state, record, arrived)
     units = by_sku(arrived)
     arrived_in = record.arrived_in | {sku: state.unit(sku) for sku in units}
     record = evolve(record, last_delivery=state.seq, arrived_in=arrived_in)
     add_to(state, record, "received", units, booked=arrived)
     state.about["reference"] = state.about["reference"] or record.reference
+    note = record.reference, state.about["reference"]
+    state.effects.deliveries.setdefault(note, []).append(units)
     if record.source:
         _book_as_transfer(state, {(sku, TRANSIT): -units[sku] for sku in units} | arrived)
     else:
@@ -153,6 +179,11 @@ def close_incoming(state: State, incoming: str, goods: str | None = None) -> Non
     units = by_sku(record.incoming)
     if not units:
         return
+    if goods == "returned" and state.books_once:
+        returned = {(sku, record.source): quantity for sku, quantity in units.items()}
+        state.check_known(returned)
+        check_departed(state, record, returned)
+        check_uncounted(state, returned)
     add_to(state, record, "removed", units)
     deltas: Quantities = {}
     for sku in units:

@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 from attrs import Factory, frozen
 
 from distinv.config import Limits
-from distinv.model import MAIN, Line
+from distinv.model import MAIN, NO_RECORD, Line
 from distinv.testing.reference import watches
 from distinv.testing.reference.archiving import ARCHIVE
 from distinv.testing.reference.conversion import all_pages, build, plain
@@ -436,8 +436,10 @@ def _normalized(name: str, arguments: Row) -> Row:
         payload |= {"location": source, "locations": None, "split": True, "keep": 0}
     if payload.get("lines") is None:
         return payload
-    if name == "receive" and payload["against"] is None:
-        payload["location"] = payload["location"] or MAIN
+    if name == "receive" and payload["against"] in (None, NO_RECORD):
+        payload |= {"location": payload["location"] or MAIN, "against": None}
+    if name == "expect" and payload["if_version"] is not None:
+        payload |= {"update": True, "if_version": None}
     if name in _REVERSALS or payload.get("locations") is not None:
         default_location = NO_LOCATION  # Here, `location` is not the default for the lines.
     else:

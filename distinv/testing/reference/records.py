@@ -34,6 +34,8 @@ class Record:
     last_delivery: int | None = None
     arrived_in: dict[str, tuple[str, int]] = Factory(dict)
     """The unit and scale of each item's latest delivery."""
+    left_at: int | None = None
+    """The `occurred_at` of a shipment's dispatch."""
     is_cancelled: bool = False
     """Whether this is an order that was closed before all of its goods had arrived."""
 

@@ -171,13 +171,16 @@ class Effects:
     """The origin of each entry that a reversal made, by its index."""
     record_changes: dict[RecordFigure, Counter[str]] = Factory(dict)
     """The signed units of each SKU that the movements have added to the figures of records."""
+    deliveries: dict[tuple[str, str], list[Counter[str]]] = Factory(dict)
+    """The units of each operation that received goods, by its record and its own reference."""
+    key: str = ""
+    """The command's idempotency key."""
     parcels: list[Parcel] = Factory(list)
     has_direct_transfer: bool = False
     """Whether goods moved between two locations without being in transit."""
     subjects: list[tuple[str, Row]] = Factory(list)
     """The table and new value of each changed row other than a level. Watches report these too."""
     time_us: int = 0
-    key: str = ""
 
     def has_operation(self, kind: str) -> bool:
         return any(operation["kind"] == kind for operation in self.operations)

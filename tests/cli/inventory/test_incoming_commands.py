@@ -1,6 +1,7 @@
 """`distinv expect`, `dispatch`, `incoming` and `reorders`, and their figures in other commands."""
 
 import re
+import shlex
 
 import pytest
 from support.cli.command_line import stocked
@@ -81,3 +82,17 @@ def test_rejections_name_options_instead_of_python_arguments():
     templates = _own_templates()
     texts = [templates[each.template] for each in Reason if each >= Reason.NO_INCOMING]
     assert [text for text in texts if re.search(r"=True|\w_\w|`\w+`", text)] == []
+
+
+@pytest.mark.slow
+def test_delivery_is_asked_for_its_order_and_about_a_count(shop):
+    shop("items", "put", "in-bowl")
+    shop("expect", "in-bowl=5", "--reference", "in-PO")
+    assert '--against "in-PO", or pass --against "none"' in shop("receive", "in-bowl=5").err
+    stocktake = str(shop("count", "open", "--json").json["id"])
+    shop("count", "record", stocktake, "in-bowl=5")
+    shop("count", "apply", stocktake)
+    delivery = "receive", "in-bowl=5", "--against", "in-PO"
+    included = re.search(r"--occurred-at \S+ --happened", shop(*delivery).err)
+    assert shop(*delivery, *shlex.split(included.group())).status == 0
+    assert shop("level", "in-bowl", "--json").json["on_hand"] == 5

@@ -38,7 +38,9 @@ def test_unsellable_source_is_checked_even_if_the_goods_have_left(shop):
 
 
 ARRIVALS = {
-    "receive": lambda shop, **options: shop.receive({"MUG": 1}, location="hamburg", **options),
+    "receive": lambda shop, **options: shop.receive(
+        {"MUG": 1}, location="hamburg", against="none", **options
+    ),
     "against": lambda shop, **options: shop.receive({"MUG": 1}, against="PO-7", **options),
     "transfer": lambda shop, **options: shop.transfer({"MUG": 1}, "main", "hamburg", **options),
 }

@@ -14,7 +14,7 @@ from support.file_cluster import FileCluster, running
 from support.polling import eventually
 from support.sweeps import sweep
 
-from distinv import InsufficientStock, calls
+from distinv import AnswerNeeded, InsufficientStock, calls
 from distinv.model import TRANSIT
 from distinv.runtime.maintenance.download import download_backup
 from distinv.runtime.maintenance.ledger_archive import archive_cluster
@@ -95,7 +95,11 @@ class Trader:
         sku = self.random.choice(list(record.outstanding))
         if record.source:  # Only a supplier can deliver too much.
             units = min(units, record.outstanding[sku])
-        await self.client.receive({sku: units}, against=reference)
+        try:
+            await self.client.receive({sku: units}, against=reference)
+        except AnswerNeeded as error:  # The tally's counts never include goods that are on the way.
+            _included, later = error.questions[0].answers
+            await self.client.receive({sku: units}, against=reference, **later.options)
         self.shelves[sku, record.location] += units
         record.outstanding -= Counter({sku: units})
         if not record.outstanding:

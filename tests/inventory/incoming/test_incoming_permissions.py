@@ -2,6 +2,7 @@
 
 import pytest
 from support.inventory.incoming_shop import send_truck
+from support.inventory.till_log import TillLog
 
 from distinv import Line, calls
 from distinv.credentials import RIGHTS, make_claims
@@ -19,7 +20,11 @@ NEEDS = {
     ),
     "dispatch": (calls.dispatch(ONE, "berlin", "main", reference="van"), "receive", {"berlin"}),
     "arrive": (calls.receive(ONE, against="truck"), "receive", {"hamburg"}),
-    "elsewhere": (calls.receive(ONE, against="truck", location="berlin"), "receive", {"berlin"}),
+    "elsewhere": (
+        calls.receive(ONE, against="truck", location="berlin"),
+        "receive",
+        {"hamburg", "berlin"},
+    ),
     "located line": (
         calls.receive([Line("MUG", 1), Line("MUG", 1, "berlin")], against="PO-7"),
         "receive",
@@ -56,8 +61,29 @@ def test_reversal_needs_the_location_of_the_original_command(shop):
     dispatch = send_truck(shop)
     arrival = shop.receive(ONE, against="truck", location="berlin").seq
     loss = shop.close_incoming("truck", goods="lost").seq
-    for seq, location in (dispatch, "main"), (arrival, "berlin"), (loss, "hamburg"):
-        assert_needs(shop, calls.reverse(seq), "count", {location})
+    needs = {dispatch: {"main"}, arrival: {"hamburg", "berlin"}, loss: {"hamburg"}}
+    for seq, locations in needs.items():
+        assert_needs(shop, calls.reverse(seq), "count", locations)
+
+
+def test_arrival_elsewhere_is_allowed_before_protocol_12_and_its_retry_afterwards():
+    log = TillLog(protocol=11)
+    log.run(calls.execute([calls.put_item("MUG"), calls.put_location("berlin")]))
+    log.run(calls.expect({"MUG": 5}, reference="PO-7"))
+    claims = make_claims("clerk", "receive", locations=["berlin"])
+
+    def arrival(key):
+        return calls.receive(ONE, against="PO-7", location="berlin", idempotency_key=key)
+
+    def denial(key):
+        command = decode_command_untrusted(arrival(key).encode())
+        return log.machine.check_command_access(command, claims)
+
+    assert denial("first") == ""
+    log.run(arrival("first"))
+    log.configure(12)
+    assert denial("first") == ""
+    assert "not at main, which expects the goods of PO-7" in denial("second")
 
 
 def test_denial_of_a_mistyped_reference_names_the_reference_as_a_cause(shop):

@@ -57,7 +57,9 @@ def test_reversal_of_another_line_of_the_command_leaves_the_record(shop):
 
 
 def test_item_that_one_command_moved_twice_is_reversed_only_as_a_whole(shop):
-    both = shop.execute([calls.receive({"POT": 4}, against="PO-7"), calls.receive({"POT": 1})])
+    both = shop.execute(
+        [calls.receive({"POT": 4}, against="PO-7"), calls.receive({"POT": 1}, against="none")]
+    )
     with pytest.raises(Rejected, match="reversed together"):
         shop.reverse(both.seq, {"POT": 2})
     shop.reverse(both.seq, {"POT": 5})
@@ -72,7 +74,7 @@ def test_return_of_goods_that_were_sold_on_arrival_leaves_the_record(shop):
 
 def test_item_that_one_command_moved_twice_can_be_left_out(shop):
     ordered = calls.receive({"POT": 4, "CUP": 2}, against="PO-7")
-    both = shop.execute([ordered, calls.receive({"POT": 1})])
+    both = shop.execute([ordered, calls.receive({"POT": 1}, against="none")])
     shop.reverse(both.seq, {"CUP": 2})
     assert lines_of(shop, "PO-7") == {"POT": (10, 4, 6), "CUP": (5, 0, 5)}
 

@@ -149,8 +149,11 @@ class StoreAndModel(RuleBasedStateMachine):
             with pytest.raises(ReservationClosed, match="already used"):
                 self.store.execute([build(operations)], idempotency_key=key)
         elif len(operations) == 1 and not would_probe:
-            method = getattr(self.store, name)
-            assert result_of(method, **arguments, idempotency_key=key) == expected.value
+            result = result_of(getattr(self.store, name), **arguments, idempotency_key=key)
+            # The method has found a count that may include the goods, and has sent nothing.
+            if name in ("receive", "close_incoming") and "seq" not in result:
+                result = result_of(self.store.execute, [build(operations)], idempotency_key=key)
+            assert result == expected.value
         else:
             parts = [build([each]) for each in operations]
             assert result_of(self.store.execute, parts, idempotency_key=key) == expected.receipt

@@ -1,5 +1,8 @@
 """Purchase orders, shipments and reorder suggestions over HTTP."""
 
+import json
+
+import anyio
 import pytest
 
 from distinv.testing import jumping_clock
@@ -53,3 +56,29 @@ async def test_reorder_point_of_a_location_gives_a_suggestion(call):
     assert (await call("PUT", "/reorder-points/MUG", point)).status == 200
     assert (await call("GET", "/reorders")).json["items"] == []
     assert (await call("GET", "/reorders?location=main")).json["items"][0]["suggested"] == 18
+
+
+async def test_delivery_of_expected_goods_is_refused_with_answers_for_the_body(call):
+    await call("POST", "/expect", ORDER)
+    refused = await call("POST", "/receive", {"lines": {"MUG": 3}})
+    assert refused.status == 409
+    assert '`"against": "PO/7/close"`, or pass `"against": "none"`' in refused.json["detail"]
+    assert (await call("POST", "/receive", {"lines": {"MUG": 3}, "against": "none"})).status == 200
+
+
+async def test_delivery_asks_about_a_count_with_a_surplus(call):
+    await call("POST", "/expect", ORDER)
+    await anyio.sleep(1)
+    await call("PUT", "/levels/MUG", {"on_hand": 55, "force": True, "reason": "count"})
+    body = {"lines": {"MUG": 50}, "against": "PO/7/close"}
+    (question,) = (await call("POST", "/receive", body)).json["questions"]
+    included = question["answers"][0]
+    assert json.loads(included["usage"]) == included["options"]
+    booked = await call("POST", "/receive", body | included["options"])
+    assert booked.json["levels"][0]["on_hand"] == 55
+
+
+async def test_order_is_edited_with_its_version(call):
+    seq = (await call("POST", "/expect", ORDER)).json["seq"]
+    assert (await call("POST", "/expect", ORDER | {"if_version": seq})).status == 200
+    assert (await call("POST", "/expect", ORDER | {"if_version": seq})).code == "stale_version"

@@ -31,10 +31,10 @@ from distinv.files.questions import answer, asking
 from distinv.files.reading.rows.import_rows import ImportRow, key_of
 from distinv.files.reading.rows.spans import OPEN
 from distinv.files.reading.rows.table import Table
-from distinv.import_options import ANY_RECORD, NO_RECORD, RECORD_OF_NOTE
+from distinv.import_options import ANY_RECORD, RECORD_OF_NOTE
 from distinv.inventory.protocol.commands import Operation, Receive, ReceiveAgainst
 from distinv.inventory.protocol.reasons import may_settle_record
-from distinv.model import MAIN, Incoming, Question, datetime_of
+from distinv.model import MAIN, NO_RECORD, Incoming, Question, datetime_of
 
 _ENTERED = Message("whose goods were already entered")
 _WITHOUT_RECORD = Message("book them without an order or shipment")
@@ -480,8 +480,10 @@ class ExpectedGoods:
     def matched(self, operation: Operation, row: ImportRow) -> Operation:
         """Book a delivery against the record of one of its rows."""
         record = self.record_of(row)
-        if record is None or not isinstance(operation, Receive):
+        if not self._has_records or not isinstance(operation, Receive):
             return operation
+        if record is None:
+            return operation.without_record()
         # A surplus may follow the batch that completes the order.
         about = as_happened(operation.about, record.reference in self._orders_with_surplus)
         return ReceiveAgainst(operation.lines, operation.location, record.reference, about)

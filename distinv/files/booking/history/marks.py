@@ -33,6 +33,7 @@ from attrs import frozen
 from distinv.api.history.commands import PastCommand, PastEffect
 from distinv.api.history.names import LISTED_SHORTFALL, UNDO_REFERENCE, Kind
 from distinv.api.history.names import ORDER_KEY as ORDER_KEY
+from distinv.api.history.names import UNNUMBERED as UNNUMBERED
 from distinv.inventory.protocol.commands import Metadata
 from distinv.inventory.protocol.rules import LIMITS
 
@@ -40,8 +41,6 @@ _SHARE_KEY = "distinv:share:"
 """Start of the key that replaces a command's own in all but the last of its partitions."""
 COUNTED_SINCE = "counted since"
 """The note of an undo's reversals that move no stock, because a later count has replaced it."""
-UNNUMBERED = "unnumbered"
-"""The reference of deliveries and adjustments without one, by which a later import finds them."""
 SPLIT = "split"
 """The reason of the no-op which uses a batch's key to record that it is sent in parts."""
 CREATED = "created_by_import"

@@ -27,13 +27,12 @@ from distinv.files.reading.rows.columns import Wanted
 from distinv.files.reading.rows.row_reader import Row
 from distinv.files.role_names import role_name
 from distinv.files.words import flag_of
-from distinv.import_options import NO_RECORD
 from distinv.inventory.protocol import commands, rules
 from distinv.inventory.protocol.commands import NO_METADATA, LineRow, Metadata, Operation, PutItem
 from distinv.inventory.protocol.declarations import ArrayStruct
 from distinv.inventory.protocol.level_key import LevelKey
 from distinv.inventory.protocol.reasons import DELIVERY_CORRECTED
-from distinv.model import MAIN, Count, Question
+from distinv.model import MAIN, NO_RECORD, Count, Question
 
 ImportKind: TypeAlias = Literal["items", "receive", "expect", "adjust", "set", "orders", "count"]
 Stage: TypeAlias = Literal["waiting", "left"]

@@ -25,6 +25,7 @@ from distinv.inventory.protocol.rules import (
     check_location,
     check_quantity,
     check_sku,
+    check_version,
 )
 from distinv.model import MAIN
 
@@ -55,6 +56,28 @@ class Expect(BaseOperation, frozen=True, tag=40):
         # Moving an order needs both its old and its new location.
         order = OfIncoming(self.about.reference, if_unknown=self.location)
         return [order, *stock_of(self.lines, self.location, 0)]
+
+
+@operation(since=12, right="receive", kind=Kind.EXPECT, reason=None, across=Across.REJECTED)
+class ExpectIfVersion(BaseOperation, frozen=True, tag=49):
+    """Update a purchase order if it has this version. One that does not exist has version 0."""
+
+    lines: tuple[LineRow, ...]
+    location: str | None
+    supplier: str | None
+    due: int | None
+    if_version: int
+    about: Metadata = NO_METADATA
+
+    def without_condition(self) -> Expect:
+        return Expect(self.lines, self.location, self.supplier, self.due, True, self.about)
+
+    def check(self, limits: Limits) -> None:
+        self.without_condition().check(limits)
+        check_version(self.if_version)
+
+    def touches(self) -> Sequence[Target]:
+        return self.without_condition().touches()
 
 
 @operation(

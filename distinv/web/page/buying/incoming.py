@@ -7,7 +7,11 @@ from typing import Literal
 
 from starlette.responses import Response
 
+from distinv import calls
 from distinv._util.collation import folded, natural_key
+from distinv.api.backend import backend_of
+from distinv.api.history.surplus import count_with_surplus
+from distinv.api.sending import send
 from distinv.errors import DistinvError, InvalidRequest, UnknownIncoming
 from distinv.model import Incoming, Level, Receipt
 from distinv.web.idempotency import is_stored
@@ -15,7 +19,7 @@ from distinv.web.page.frame.language import FormError
 from distinv.web.page.frame.listing import ROWS, FilteredRows, Row, cooperatively, page_number
 from distinv.web.page.frame.visit import READ_TIMEOUT_S, PageRoute, Visit, new_key
 from distinv.web.page.goods import queued, reporting
-from distinv.web.page.goods.counted_deliveries import ANSWER_FIELD, count_with_surplus
+from distinv.web.page.goods.counted_deliveries import ANSWER_FIELD
 
 RECORD = "/ui/incoming/record"
 _FILE_NAME_CHARS = 60
@@ -110,9 +114,10 @@ async def _show(visit: Visit) -> Response:
     surplus_at_destination = None
     surplus_at_source = None
     if is_closing:
-        surplus_at_destination = await count_with_surplus(visit, record, record.location)
+        backend = backend_of(visit.client)
+        surplus_at_destination = await count_with_surplus(backend, record, record.location)
         if record.source and "returned" in choices:
-            surplus_at_source = await count_with_surplus(visit, record, record.source)
+            surplus_at_source = await count_with_surplus(backend, record, record.source)
     return visit.render(
         "buying/incoming_record",
         record=record,
@@ -167,13 +172,16 @@ async def _send_close(visit: Visit, record: Incoming, key: str) -> Receipt:
     if goods != "returned":
         raise FormError(_("Say what has happened to the goods."))
     time = await _time_of_return(visit, record, record.source)
-    return await close(record.reference, goods="returned", occurred_at=time, idempotency_key=key)
+    call = calls.close_incoming(
+        record.reference, goods="returned", occurred_at=time, idempotency_key=key
+    )
+    return await send(backend_of(visit.client), call, None)  # The method would ask again.
 
 
 async def _time_of_return(visit: Visit, record: Incoming, source: str) -> datetime | None:
     """Return a time before the count that included the returned goods, or None for now."""
     _ = visit.language
-    count = await count_with_surplus(visit, record, source)
+    count = await count_with_surplus(backend_of(visit.client), record, source)
     answer = visit.form.get(ANSWER_FIELD)
     if count is None or answer == "no":
         return None

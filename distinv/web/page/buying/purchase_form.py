@@ -9,7 +9,13 @@ from attrs import Factory, define
 from starlette.responses import Response
 
 from distinv.api.backend import backend_of
-from distinv.errors import AlreadyExists, DistinvError, PermissionDenied
+from distinv.errors import (
+    AlreadyExists,
+    DistinvError,
+    PermissionDenied,
+    StaleVersion,
+    VersionMismatch,
+)
 from distinv.files.booking.documents.records import record_named
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import Incoming, Item, Receipt
@@ -178,14 +184,27 @@ async def _save(visit: Visit, form: _Form) -> Response:
         reference, receipt = await _create(visit, form, send, key)
     else:
         reference = form.order.reference
-        async with visit.shared.counting_lock:
-            await _check_unchanged(visit, form, key)
-            receipt = await send(reference=reference, update=True, idempotency_key=key)
+        receipt = await _update(visit, form, partial(send, reference=reference), key)
     await visit.catch_up(receipt.seq)
     return visit.redirect(RECORD, reference=reference, saved=1)
 
 
-async def _check_unchanged(visit: Visit, form: _Form, key: str) -> None:
+async def _update(
+    visit: Visit, form: _Form, send: Callable[..., Awaitable[Receipt]], key: str
+) -> Receipt:
+    order = await _unchanged_order(visit, form, key)
+    try:
+        return await send(if_version=order.version, idempotency_key=key)
+    except StaleVersion:
+        await _unchanged_order(visit, form, key)
+        raise
+    except VersionMismatch:  # Until all servers run 4.0, only this process can keep edits apart.
+        async with visit.shared.counting_lock:
+            await _unchanged_order(visit, form, key)
+            return await send(update=True, idempotency_key=key)
+
+
+async def _unchanged_order(visit: Visit, form: _Form, key: str) -> Incoming:
     """Raise FormError if the order has changed. The form then shows it, and may replace it."""
     _ = visit.language
     form.order = await read_record(visit)
@@ -193,6 +212,7 @@ async def _check_unchanged(visit: Visit, form: _Form, key: str) -> None:
         form.is_outdated = True
         form.version = str(form.order.version)
         raise FormError(_("Not saved: this purchase order has changed in the meantime."))
+    return form.order
 
 
 async def _create(

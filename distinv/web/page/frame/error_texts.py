@@ -7,7 +7,7 @@ from distinv._util.messages import text_of
 from distinv.api.open_orders import Obstacle, ShortageError, obstacles_of
 from distinv.client.live import LiveStock
 from distinv.credentials import Claims
-from distinv.inventory.protocol.rejections import Reason, is_of_other_credential, reason_of
+from distinv.inventory.protocol.rejections import Reason, Value, is_of_other_credential, reason_of
 from distinv.model import Shortage
 from distinv.web.page.frame.foreign_errors import describe_error
 from distinv.web.page.frame.item_names import item_or_substitute, name_of
@@ -68,10 +68,34 @@ class Explainer:
                 return _("Nothing was booked. Answer the questions in the review, or count again.")
             case errors.Rejected(reason=str(reason)) if reason.startswith("history_"):
                 return _("Not booked: the stock cannot be computed from the history. Count again.")
+        if text := self._explain_delivery(*reason_of(error)):
+            return text
         translated = _.translate(text_of(error))
         if translated != str(error):
             return translated
         return describe_error(_, error, self._claims)
+
+    def _explain_delivery(self, reason: Reason, values: tuple[Value, ...]) -> str:
+        """Return the text for a refusal of `apply.delivery_checks`, or "" for another reason."""
+        _ = self._language
+        match reason, values:
+            case Reason.RECORD_NEEDED, _values:
+                return _("Not booked: these goods are expected. Choose their order or shipment.")
+            case Reason.NOTE_IS_BOOKED, (note, *_values):
+                return _("Not booked: {note} is already booked with the same goods.", note=note)
+            case Reason.PROMISED_AT_DESTINATION, (location, sku):
+                return _(
+                    "Not booked: backorders at {location} are waiting for {name}.",
+                    location=location,
+                    name=name_of(self._stock, str(sku)),
+                )
+            case Reason.COUNTED_SINCE_ARRIVAL | Reason.COUNTED_SINCE_RETURN, _values:
+                return _("Not booked: counted since. Send the form again in {count} min.", count=5)
+            case Reason.ARRIVES_BEFORE_DISPATCH | Reason.COUNTED_BEFORE_DISPATCH, (name, *_values):
+                cause = _("Not booked: {reference} would arrive before it left.", reference=name)
+                advice = _("Correct this time, or undo the dispatch and enter it with its time.")
+                return f"{cause} {advice}"
+        return ""
 
     def _describe_rest(self, shortage: Shortage) -> str:
         item = item_or_substitute(self._stock, shortage.sku)

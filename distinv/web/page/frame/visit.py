@@ -18,6 +18,7 @@ from distinv import errors
 from distinv._util.collation import natural_key
 from distinv.api.backend import backend_of
 from distinv.api.history.entered import StocktakeCache
+from distinv.api.history.names import PAGE_KEY
 from distinv.api.history.stocktake_copies import StocktakeCopies
 from distinv.client.client import InventoryClient
 from distinv.client.live import LiveStock
@@ -99,7 +100,7 @@ class NotModified(Exception):
 
 def new_key() -> str:
     """Return an idempotency key for a new form."""
-    return f"page-{secrets.token_hex(12)}"
+    return PAGE_KEY + secrets.token_hex(12)
 
 
 def _in_order(locations: Iterable[str]) -> list[str]:

@@ -15,24 +15,25 @@ from attrs import Factory, define
 from distinv import calls
 from distinv.api.backend import backend_of
 from distinv.api.builders.base import CommandOptions
+from distinv.api.deliveries import refusal_of
+from distinv.api.history.surplus import CountWithSurplus, count_with_surplus
 from distinv.errors import (
     DistinvError,
     IdempotencyKeyReused,
+    Rejected,
     UnknownLocation,
 )
 from distinv.files.booking.documents.records import outstanding_of, record_named
+from distinv.inventory.protocol.commands import ReceiveAgainst
+from distinv.inventory.protocol.rejections import Reason, reason_of
 from distinv.inventory.protocol.rules import LIMITS
-from distinv.model import Incoming, Receipt
+from distinv.model import NO_RECORD, Incoming, Receipt
 from distinv.web.page.frame.language import FormError
 from distinv.web.page.frame.visit import READ_TIMEOUT_S, Visit
 from distinv.web.page.goods.booking import read_booking, with_record
-from distinv.web.page.goods.counted_deliveries import (
-    ANSWER_FIELD,
-    CountWithSurplus,
-    count_with_surplus,
-)
+from distinv.web.page.goods.counted_deliveries import ANSWER_FIELD
 from distinv.web.page.goods.kits import in_parts
-from distinv.web.page.goods.reporting import Booked, Move, Submission
+from distinv.web.page.goods.reporting import Booked, Move, Submission, is_confirmed, offer
 
 _LEFT_OUT_NAMED = 30
 
@@ -97,7 +98,7 @@ class Delivery:
                 return
             self.records.append(record)
         self.record = record
-        self.count = await count_with_surplus(self._visit, record, self.location, self.units)
+        self.count = await count_with_surplus(backend_of(client), record, self.location, self.units)
 
     @property
     def units(self) -> Counter[str]:
@@ -155,11 +156,15 @@ class Delivery:
             locations.append(self.source)
             move = Move(self.source, self.extra)
         try:
+            await self._check_note()
             booked = await Submission(visit, send, key, self.units, locations, move).book(time)
         except IdempotencyKeyReused as error:
             if not await self._has_settled_named_record(error.original_seq):
                 raise
             return await self._repeat(error.original_seq)
+        except Rejected as error:
+            self._offer(error)
+            raise
         return booked._replace(is_partial=bool(self.left_out))
 
     def _may_have_record(self) -> bool:
@@ -199,6 +204,27 @@ class Delivery:
                 _("Not booked: {reference} has none of these goods.", reference=self.choice)
             )
 
+    async def _check_note(self) -> None:
+        """Raise Rejected for a note that is booked. The servers do not check a dated entry."""
+        if self.record is None or not self._reference or is_confirmed(self._visit):
+            return
+        lines = self.units & self.outstanding if self.source else self._lines
+        against = self.record.reference
+        call = calls.receive(lines, against=against, reference=self._reference)
+        (delivery,) = call.operations
+        assert isinstance(delivery, ReceiveAgainst)
+        refusal = await refusal_of(backend_of(self._visit.client), delivery)
+        if refusal is not None and reason_of(refusal)[0] is Reason.NOTE_IS_BOOKED:
+            raise refusal
+
+    def _offer(self, error: Rejected) -> None:
+        _ = self._visit.language
+        reason, _values = reason_of(error)
+        if reason is Reason.NOTE_IS_BOOKED:
+            offer(self._visit, (), _("Are these further goods, such as a second pallet?"))
+        elif reason is Reason.PROMISED_AT_DESTINATION:
+            offer(self._visit, (), _("Are the goods already here?"))
+
     async def _time_of_arrival(self, stated: datetime | None) -> datetime | None:
         """Return a time before the count, if that included the goods."""
         visit = self._visit
@@ -213,19 +239,19 @@ class Delivery:
         return self.count.time_before
 
     async def _send(self, *, happened: bool, **options: Unpack[CommandOptions]) -> Receipt:
-        client = self._visit.client
-        against = self.record.reference if self.record else None
-        receive = partial(client.receive, location=self.location, against=against)
+        """Send the delivery with `execute`, because `receive` would ask about the count again."""
+        execute = self._visit.client.execute
+        against = NO_RECORD if self.choice == self.NO_RECORD else self.choice or None
+        receive = partial(calls.receive, location=self.location, against=against, happened=happened)
         if self.source is None or not self.extra:
-            return await receive(self._lines, happened=happened, **options)
-        sent = self.units & self.outstanding
+            return await execute([receive(self._lines)], **options)
+        arrival = receive(self.units & self.outstanding)
         if self.left_out:
             options["note"] = self._note_of_left_out()
-            return await receive(sent, happened=happened, **options)
+            return await execute([arrival], **options)
         options["reference"] = self._reference or against
-        arrival = calls.receive(sent, location=self.location, against=against, happened=happened)
         surplus = calls.transfer(self.extra, self.source, self.location, happened=happened)
-        return await client.execute([arrival, surplus], **options)
+        return await execute([arrival, surplus], **options)
 
     def _note_of_left_out(self) -> str:
         """Describe the surplus in the history, where the person who must enter it can read it."""

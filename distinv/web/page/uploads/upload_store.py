@@ -17,9 +17,9 @@ from distinv.files.booking.time_checks import RECOUNT
 from distinv.files.reading.layouts.doubts import ABOUT_ITEMS
 from distinv.files.reading.saved.review import LayoutReview
 from distinv.files.reading.saved.saved_layouts import SavedLayouts
-from distinv.import_options import ANY_RECORD, NO_RECORD
+from distinv.import_options import ANY_RECORD
 from distinv.import_report import ImportReport
-from distinv.model import Answer, Question, UndoReport
+from distinv.model import NO_RECORD, Answer, Question, UndoReport
 from distinv.web.page.uploads.upload_layouts import LayoutChange
 from distinv.web.temporary import StoredFile
 

@@ -9,6 +9,7 @@ from support.web.asgi_shop import KEY, on_hand
 from support.web.markup import cells, keys
 from support.web.tab import Tab
 
+from distinv import InventoryClient, VersionMismatch
 from distinv.credentials import make_claims, write_credential
 from distinv.files.formats.writing import as_text
 from distinv.testing import jumping_clock
@@ -200,6 +201,35 @@ async def test_only_one_of_two_simultaneous_edits_is_saved(shop, order):
         for tab in tabs:
             tasks.start_soon(send, tab, "save")
     assert sorted(tab.status for tab in tabs) == [200, 400]
+
+
+async def test_edit_is_not_saved_over_one_that_another_process_makes_meanwhile(
+    shop, order, monkeypatch
+):
+    tab = await opened(shop, EDIT)
+    expect = InventoryClient.expect
+
+    async def after_a_colleague(client, lines, **options):
+        await expect(client, {"MUG": 20}, reference="PO-7", update=True)
+        return await expect(client, lines, **options)
+
+    monkeypatch.setattr(InventoryClient, "expect", after_a_colleague)
+    assert "has changed in the meantime" in await send(tab, "save")
+    assert await ordered(shop) == {"PO-7": {"MUG": 20}}
+
+
+async def test_edit_is_saved_while_a_server_runs_release_3(shop, order, monkeypatch):
+    tab = await opened(shop, EDIT)
+    expect = InventoryClient.expect
+
+    async def without_versions(client, lines, **options):
+        if "if_version" in options:
+            raise VersionMismatch("upgrade all servers")
+        return await expect(client, lines, **options)
+
+    monkeypatch.setattr(InventoryClient, "expect", without_versions)
+    await send(tab, "save", **{"order:MUG": "20"})
+    assert (await ordered(shop))["PO-7"]["MUG"] == 20
 
 
 async def test_close_refuses_an_order_that_has_changed(shop, order):

@@ -226,3 +226,39 @@ async def test_items_page_asks_for_the_order(shop, order):
     assert "Choose their order or shipment" in tab.html
     await tab.form("receive").submit(tab, against="PO-7")
     assert (await on_hand(shop), await outstanding(shop, "PO-7")) == (7, 1)
+
+
+@pytest.mark.parametrize("is_delayed", [False, True], ids=["live", "queued"])
+async def test_note_that_is_booked_asks_for_a_second_pallet(shop, order, is_delayed):
+    await shop.client.receive({"MUG": 1}, against="PO-7", reference="DN-1")
+    fields = {"delivery_note": "DN-1"}
+    if is_delayed:
+        began = (await shop.client.get_incoming("PO-7")).created_at
+        fields |= {"made_at": int(began.timestamp() * 1000), "is_delayed": "yes"}
+    refused = await (await scan(shop, 1, "against=PO-7")).send("book", **fields)
+    assert "DN-1 is already booked with the same goods" in refused.text
+    assert "such as a second pallet?" in refused.text
+    assert await on_hand(shop) == 6
+    await refused.send("book anyway")
+    assert await on_hand(shop) == 7
+
+
+async def test_delivery_at_another_location_asks_if_backorders_wait_for_it(shop, order):
+    await shop.client.put_location("york")
+    await shop.client.backorder({"MUG": 8}, at_most="incoming")
+    await shop.stock.catch_up()
+    refused = await (await scan(shop, 3, "against=PO-7")).send("book", location="york")
+    assert "backorders at main are waiting for Blue mug" in refused.text
+    await refused.send("book anyway")
+    assert (await shop.client.level("MUG", "york")).on_hand == 3
+
+
+async def test_arrival_before_its_dispatch_says_what_to_correct(shop):
+    await shop.client.put_location("york")
+    now = (await shop.client.receive({"MUG": 1})).at
+    left = now - timedelta(hours=1)
+    await shop.client.dispatch({"MUG": 2}, "main", "york", reference="truck", occurred_at=left)
+    await shop.stock.catch_up()
+    early = {"arrived_at": f"{left - timedelta(hours=1):%FT%R}", "utc_offset": "+00:00"}
+    refused = await (await scan(shop, 2, "against=truck")).send("book", **early)
+    assert "truck would arrive before it left. Correct this time" in refused.text

@@ -172,7 +172,7 @@ class OrderCommands:
                 # There is no sale that can be reversed, for example because the inventory is
                 # partitioned. The goods are received instead.
                 lines = tuple([LineRow(back.sku, back.quantity) for back in goods])
-                operations.append(Receive(lines, goods[0].location, about))
+                operations.append(Receive(lines, goods[0].location, about).without_record())
             elif seq in plan.exhausted and groups_per_seq[seq] == 1 and location is None:
                 # `Reverse` is preferred because every server can book it, but it takes back all
                 # that is left of the sale, with one reason and no destination. It does not fit a
