@@ -7,6 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 from support.file_cluster import running
+from support.polling import eventually
 from support.runtime.journal_damage import cluster_in, deliver
 
 from distinv import ConfigError, InventoryStore, StorageError, hookimpl
@@ -19,6 +20,7 @@ from distinv.runtime.data_dir.storage_file import (
     wrong_storage,
 )
 from distinv.runtime.maintenance.backup import back_up
+from distinv.runtime.maintenance.doubts import Freshness
 from distinv.runtime.maintenance.recovery import recover
 from distinv.runtime.maintenance.restore import restore
 from distinv.runtime.maintenance.verification import verify
@@ -148,6 +150,8 @@ async def test_stock_on_example_storage_survives_killed_leader_and_restore(tmp_p
         await shop.ship({"MUG": 2})
         await leader.start()
         await servers.wait_converged()
+        # The server renews its `up-to-date` file only now and then, so `distinv backup` waits too.
+        await eventually(lambda: not Freshness.of(leader.data_dir).is_overdue)
         assert back_up(leader.data_dir, backup).warning == ""
         assert await shop.available("MUG") == 5
 
