@@ -130,6 +130,7 @@ class ReferenceModel:
         if key in self._keys and self._keys[key].is_retried_by(operations, credential):
             return self._replay(self._keys[key].result, operations[-1])
         state = self._begin_command(operations, actor)
+        state.effects.key = key or ""
         state.books_once = books_once and state.protocol >= Since.BOOKED_ONCE
         try:
             self._check_key(key)
@@ -138,7 +139,6 @@ class ReferenceModel:
             failed_index = max(0, len(state.effects.operations) - 1)
             error = rejection.error | {"seq": state.seq, "operation": failed_index}
             return Result(error, error)
-        state.effects.key = key or ""
         state.history[state.seq] = state.effects
         if state.archived_to != self.state.archived_to:
             self._keys = {
