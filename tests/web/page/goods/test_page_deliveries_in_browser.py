@@ -49,6 +49,8 @@ def test_delivery_without_an_order_asks_after_the_outage(shop):
     phone.is_connected = False
     phone.scan("MUG", "MUG")
     phone.press("Book the delivery")
+    # A booking whose request has not failed yet would return to the form, and not to the queue.
+    phone.page.wait_for_function("() => queue.own('booking')[0].isDelayed")
     phone.reconnect()
     assert "Choose their order or shipment" in phone.refusals()[0]
     phone.press("Edit the lines")
