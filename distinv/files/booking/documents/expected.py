@@ -10,10 +10,13 @@ from collections.abc import Collection, Iterable, Sequence
 from functools import partial
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from distinv._util.messages import Message, join_messages
 from distinv.api import query_builders
 from distinv.api.arguments import as_happened, time_us_of
 from distinv.api.backend import Backend
+from distinv.api.deliveries import refusal_of
 from distinv.api.history.latest import entries_at
 from distinv.errors import InvalidRequest, QuantityExceeded, UnknownIncoming
 from distinv.files.booking.counts.moved import span_of
@@ -28,19 +31,20 @@ from distinv.files.booking.history.marks import UNNUMBERED
 from distinv.files.booking.report.tally import Tally
 from distinv.files.booking.stock.names import ignoring
 from distinv.files.questions import answer, asking
-from distinv.files.reading.rows.import_rows import ImportRow, key_of
+from distinv.files.reading.rows.import_rows import ImportRow, Op, key_of
 from distinv.files.reading.rows.spans import OPEN
 from distinv.files.reading.rows.table import Table
 from distinv.import_options import ANY_RECORD, RECORD_OF_NOTE
 from distinv.inventory.protocol.commands import Operation, Receive, ReceiveAgainst
 from distinv.inventory.protocol.reasons import may_settle_record
+from distinv.inventory.protocol.rejections import Reason, reason_of
 from distinv.model import MAIN, NO_RECORD, Incoming, Question, datetime_of
 
 _ENTERED = Message("whose goods were already entered")
 _WITHOUT_RECORD = Message("book them without an order or shipment")
 _INCOMING = "incoming"
 """The kind of the questions about one record."""
-_BY_HAND = "received:"
+_RECEIVED = "received:"
 """The start of a note's key in `documents`. Its plain number answers about earlier imports."""
 
 
@@ -50,11 +54,17 @@ class _Note(NamedTuple):
     """The value in the column `against`, or the answer about this note."""
 
 
+class _Delivery(NamedTuple):
+    key: str
+    operation: ReceiveAgainst
+    rows: Sequence[ImportRow]
+
+
 type _Notes = dict[_Note, list[ImportRow]]
 
 
 class ExpectedGoods:
-    """Call `find` with all rows, and later `check` with those that are still to be booked."""
+    """Call `find` with all rows, and later the three checks in their order."""
 
     def __init__(
         self,
@@ -90,8 +100,10 @@ class ExpectedGoods:
         self._orders_with_surplus: set[str] = set()
         self._further_lines: set[int] = set()
         """The lines that a person has declared to be further goods."""
-        self.outcomes: list[Incoming] = []
-        """The records as the import leaves them."""
+        self._repeating: set[_Note | None] = set()
+        """The notes that may equal an earlier delivery of their record, as has been decided."""
+        self._unsent_lines: set[int] = set()
+        self._by_record: defaultdict[str, list[ImportRow]] = defaultdict(list)
 
     def _note_of(self, row: ImportRow) -> _Note | None:
         """Return a row's note, or None if it is no delivery, such as a return."""
@@ -113,6 +125,9 @@ class ExpectedGoods:
             return {}
         unmatched = [note for note in notes if note not in self._matches and not note.against]
         return {note: notes[note] for note in unmatched}
+
+    def _has_own_number(self, note: _Note) -> bool:
+        return note.number not in (UNNUMBERED, self._matches.get(note))
 
     def record_of(self, row: ImportRow) -> Incoming | None:
         note = self._note_of(row) if self._matches else None
@@ -224,12 +239,12 @@ class ExpectedGoods:
         `rows` includes those that an earlier run has sent, because a rerun must skip the same ones.
         """
         notes = await self._backend.run_blocking(partial(self._notes, rows))
-        unsent_lines = {row.line for row in unsent}
+        self._unsent_lines = {row.line for row in unsent}
         by_number: defaultdict[str, list[ImportRow]] = defaultdict(list)
         for note, own_rows in notes.items():
-            has_own_number = note.number not in (UNNUMBERED, self._matches.get(note))
-            is_unsent = any(row.line in unsent_lines for row in own_rows)
-            if has_own_number and (is_unsent or _BY_HAND + note.number in self._answers):
+            is_unsent = any(row.line in self._unsent_lines for row in own_rows)
+            is_answered = _RECEIVED + note.number in self._answers
+            if self._has_own_number(note) and (is_unsent or is_answered):
                 by_number[note.number] += [row for row in own_rows if row.quantity > 0]
         replaced = {(row.entry.reference, row.entry.sku) for row in self._replaced}
         questions = []
@@ -238,12 +253,12 @@ class ExpectedGoods:
             # An entry at none of the note's locations may stand for any row of its item.
             elsewhere = {sku for sku, _ in levels - set(map(key_of, added))}
             entered = [row for row in added if key_of(row) in levels or row.sku in elsewhere]
-            given = self._answers.get(_BY_HAND + number)
+            given = self._answers.get(_RECEIVED + number)
             if given == "skip":
                 self._skip(entered)
             elif given == "book":
                 self._further_lines.update(row.line for row in entered)
-            elif any(row.line in unsent_lines for row in entered):
+            elif any(row.line in self._unsent_lines for row in entered):
                 questions.append(_number_question(number, entered))
         if questions:
             raise asking(*questions)
@@ -271,12 +286,17 @@ class ExpectedGoods:
         if unmatched := self._unmatched(notes):
             await self._choose(await self._without_entered(unmatched), notes)
             self._skip_answered(unmatched)
-        by_record: defaultdict[str, list[ImportRow]] = defaultdict(list)
+        compared = {row.entry.reference for row in (*booked, *self._replaced)}
         for note, own_rows in notes.items():
             if note in self._matches and not self._tally.is_excluded(own_rows[0].line):
-                by_record[self._matches[note]] += own_rows
+                self._by_record[self._matches[note]] += own_rows
+                is_answered = self._matches[note] in self._answers
+                is_confirmed = self._answers.get(_RECEIVED + note.number) == "book"
+                is_decided = is_answered or is_confirmed or note.number in compared
+                if is_decided and self._has_own_number(note):
+                    self._repeating.add(note)
         questions = []
-        for name, delivered in by_record.items():
+        for name, delivered in self._by_record.items():
             record = self.records[name]
             doubted = [row for row in delivered if row.line not in self._further_lines]
             is_answered = name in self._answers
@@ -287,10 +307,56 @@ class ExpectedGoods:
                 self._reject_surplus(record, delivered)
             elif surplus_of(record, delivered):
                 self._orders_with_surplus.add(name)
-            valid = [row for row in delivered if row.line not in self._tally.rejected]
-            self.outcomes.append(after_receiving(record, units_of(valid)))
         if questions:
             raise asking(*questions)
+
+    async def check_with_servers(self, ops: Iterable[tuple[str, Op]], *, happened: bool) -> None:
+        """Reject or ask about the rows that the servers would refuse. Each of `ops` has its key."""
+        if not self._matches:
+            return
+        deliveries = await self._backend.run_blocking(partial(self._deliveries_in, ops))
+        refusals = await self._backend.run_each(
+            lambda backend, delivery: refusal_of(backend, delivery.operation, delivery.key),
+            deliveries,
+        )
+        questions = {}
+        for delivery, refusal in zip(deliveries, refusals, strict=True):
+            if refusal is None:
+                continue
+            reason, _ = reason_of(refusal)
+            number = delivery.operation.about.reference
+            if reason is Reason.NOTE_IS_BOOKED and self._answers.get(_RECEIVED + number) == "skip":
+                self._skip(delivery.rows)
+            elif delivery.rows[0].line not in self._unsent_lines:
+                continue
+            elif reason is Reason.NOTE_IS_BOOKED:
+                text = Message("{name!r} was already booked with the same goods", name=number)
+                questions[number] = skip_or_book(_INCOMING, _RECEIVED + number, text)
+            elif reason is Reason.COUNTED_SINCE_ARRIVAL:
+                continue  # The question about a recent count follows, also without a record.
+            elif not (happened and reason is Reason.PROMISED_AT_DESTINATION):
+                for row in delivery.rows:
+                    self._tally.reject_for(row.line, refusal)
+        if questions:
+            raise asking(*questions.values())
+
+    def _deliveries_in(self, ops: Iterable[tuple[str, Op]]) -> list[_Delivery]:
+        deliveries = []
+        for key, (operation, rows) in ops:
+            if not isinstance(operation, ReceiveAgainst):
+                continue
+            if self._note_of(rows[0]) in self._repeating:  # Only the other rules still apply.
+                operation = replace(operation, about=replace(operation.about, reference=""))
+            deliveries.append(_Delivery(key, operation, rows))
+        return deliveries
+
+    def outcomes(self) -> tuple[Incoming, ...]:
+        """Return the records as the import leaves them."""
+        outcomes = []
+        for name, delivered in self._by_record.items():
+            valid = [row for row in delivered if not self._tally.is_excluded(row.line)]
+            outcomes.append(after_receiving(self.records[name], units_of(valid)))
+        return tuple(outcomes)
 
     async def _continue(self, note: _Note, rows: Sequence[ImportRow], names: set[str]) -> None:
         """Keep the record of the earlier rows that a note completes or corrects. "" is none."""
@@ -485,7 +551,8 @@ class ExpectedGoods:
         if record is None:
             return operation.without_record()
         # A surplus may follow the batch that completes the order.
-        about = as_happened(operation.about, record.reference in self._orders_with_surplus)
+        has_surplus = record.reference in self._orders_with_surplus
+        about = as_happened(operation.about, has_surplus or self._note_of(row) in self._repeating)
         return ReceiveAgainst(operation.lines, operation.location, record.reference, about)
 
 
@@ -505,7 +572,7 @@ def _number_question(number: str, entered: Sequence[ImportRow]) -> Question:
         count=len(units_of(entered)),
         sku=entered[0].sku,
     )
-    subject = _BY_HAND + number
+    subject = _RECEIVED + number
     skip = answer(Message("skip these items, and book any others"), documents={subject: "skip"})
     book = answer(FURTHER_GOODS, documents={subject: "book"})
     return Question(_INCOMING, subject, text, (skip, book))

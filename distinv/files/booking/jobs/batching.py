@@ -182,7 +182,9 @@ class BatchedFile(Import):
             if not self.is_stopped:
                 await self._expected.check_numbers(self.active_rows(), rows)
                 await self._expected.check(rows, self.plan, self.import_id, self._compared_rows)
-                self.incoming = tuple(self._expected.outcomes)
+                operations = self._keyed_operations()
+                await self._expected.check_with_servers(operations, happened=self._run.happened)
+                self.incoming = self._expected.outcomes()
         if self.kind.name == "set":
             await self.listed.before_preview(self.preview, self._units, self.pending_rows)
         if self.kind.name == "items" and self._table.heading_for("components"):
@@ -434,6 +436,11 @@ class BatchedFile(Import):
             about = replace(first.about, note=mark.note(first_rows[0].about.note))
             ops[0] = replace(first, about=about), first_rows
         return ops
+
+    def _keyed_operations(self) -> Iterator[tuple[str, Op]]:
+        for batch in self.batches():
+            for op in self._ops(batch):
+                yield self._key_of(batch), op
 
     def _with_details(self, items: Iterable[Op]) -> list[Op]:
         ops: list[Op] = []
