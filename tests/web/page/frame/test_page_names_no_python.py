@@ -85,7 +85,7 @@ async def test_default_text_of_no_error_names_a_python_call(shop, language, monk
         async def fail(*_arguments, error=error, **_options):
             raise error
 
-        monkeypatch.setattr(InventoryClient, "receive", fail)
+        monkeypatch.setattr(InventoryClient, "execute", fail)
         await tab.post(MUG, action="receive", quantity=1, location="main", key=kind.__name__)
         shown.append(re.search('id="problem" class="notice bad">(.*?)</p>', tab.html)[1])
     assert naming(shown, CALL, NAME) == []
