@@ -23,6 +23,7 @@ from distinv.files.booking.counts.moved import span_of
 from distinv.files.booking.documents import records
 from distinv.files.booking.documents.attempts import sent_batches
 from distinv.files.booking.documents.deliveries import has_order_dates
+from distinv.files.booking.documents.mentions import ask_about_mentions
 from distinv.files.booking.documents.plan import Plan
 from distinv.files.booking.documents.records import Balance, after_receiving, surplus_of, units_of
 from distinv.files.booking.documents.rules import ALREADY_BOOKED, FURTHER_GOODS, skip_or_book
@@ -284,6 +285,7 @@ class ExpectedGoods:
             unnumbered = {name for each in import_ids for name in by_note[each, UNNUMBERED]}
             await self._continue(note, own_rows, numbered or unnumbered)
         if unmatched := self._unmatched(notes):
+            await ask_about_mentions(self._backend, self._table, unmatched.values())
             await self._choose(await self._without_entered(unmatched), notes)
             self._skip_answered(unmatched)
         compared = {row.entry.reference for row in (*booked, *self._replaced)}

@@ -13,6 +13,7 @@ from distinv.api import calls
 from distinv.api.calls import Call
 from distinv.errors import DistinvError, InvalidRequest, NotFound, Rejected
 from distinv.files.booking.documents.document import is_month_first
+from distinv.files.booking.documents.mentions import ask_about_mentions
 from distinv.files.booking.documents.records import record_named, units_of
 from distinv.files.booking.jobs.batches import BatchImport
 from distinv.files.booking.jobs.importing import ShowProgress
@@ -42,6 +43,9 @@ class PurchaseImport(BatchImport):
         """Compare each order with the recorded one. Raises AnswerNeeded or InvalidRequest."""
         orders = await self._backend.run_blocking(self._orders)
         records = await self._backend.run_each(record_named, list(orders))
+        if self._table.options.against is None and not self.is_stopped:
+            new = [rows for rows, old in zip(orders.values(), records, strict=True) if not old]
+            await ask_about_mentions(self._backend, self._table, new)
         today = datetime_of(self._backend.clock_us()).date()
         days = [row.due for rows in orders.values() for row in rows if row.due]
         self._is_month_first = is_month_first(days, today)

@@ -1,7 +1,7 @@
 """Read the ignored columns that may hold details of the items."""
 
 from distinv.files.formats.cells import CellRow
-from distinv.files.reading.rows.columns import positions_of
+from distinv.files.reading.rows.columns import ADDED_HEADINGS, positions_of
 from distinv.files.reading.rows.table import Table
 from distinv.layout import IGNORE
 
@@ -18,6 +18,18 @@ def ignored_columns(table: Table) -> dict[str, int]:
     doubted = {doubt.subject for doubt in table.doubts}
     ignored = columns_of(table, IGNORE)
     return {label: position for label, position in ignored.items() if label not in doubted}
+
+
+def unchosen_columns(table: Table) -> dict[str, int]:
+    """Return the position of each column that has no role, although nobody chose to ignore it."""
+    layout = table.used_layout()
+    labels = table.labels(table.headings)
+    taken = list(ADDED_HEADINGS)
+    for label, role in layout.columns.items():
+        if role != IGNORE or layout.is_decision(f"columns.{label}"):
+            taken.append(label)
+    positions = positions_of(taken, labels).values()
+    return {label: position for position, label in enumerate(labels) if position not in positions}
 
 
 def is_settled(label: str, table: Table) -> bool:
