@@ -208,9 +208,8 @@ class Delivery:
         """Raise Rejected for a note that is booked. The servers do not check a dated entry."""
         if self.record is None or not self._reference or is_confirmed(self._visit):
             return
-        lines = self.units & self.outstanding if self.source else self._lines
         against = self.record.reference
-        call = calls.receive(lines, against=against, reference=self._reference)
+        call = calls.receive(self._lines, against=against, reference=self._reference)
         (delivery,) = call.operations
         assert isinstance(delivery, ReceiveAgainst)
         refusal = await refusal_of(backend_of(self._visit.client), delivery)

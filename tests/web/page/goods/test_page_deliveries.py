@@ -243,6 +243,16 @@ async def test_note_that_is_booked_asks_for_a_second_pallet(shop, order, is_dela
     assert await on_hand(shop) == 7
 
 
+async def test_booked_note_of_a_shipment_is_recognized_if_less_is_left_in_transit(shop):
+    await shop.client.put_location("york")
+    await shop.client.dispatch({"MUG": 3}, "main", "york", reference="truck")
+    await shop.client.receive({"MUG": 2}, against="truck", reference="DN-1")
+    await shop.stock.catch_up()
+    refused = await (await scan(shop, 2, "against=truck")).send("book", delivery_note="DN-1")
+    assert "DN-1 is already booked with the same goods" in refused.text
+    assert await on_hand(shop, location="york") == 2
+
+
 async def test_delivery_at_another_location_asks_if_backorders_wait_for_it(shop, order):
     await shop.client.put_location("york")
     await shop.client.backorder({"MUG": 8}, at_most="incoming")
