@@ -96,6 +96,11 @@ def _question(
         f"{', '.join(map(repr, count.skus[:_ITEMS_NAMED]))}, so it may already include the goods "
         f"of {record.reference!r}"
     )
+    if count.has_later_count:
+        text += (
+            f". If they arrived between it and the count on "
+            f"{count.last_counted_at.astimezone():%F %H:%M}, state their time instead of answering"
+        )
     exact = {} if is_closing else {"happened": True}
     # The clock of this machine may be behind that of the count.
     now = max(datetime_of(backend.clock_us()), count.last_counted_at)

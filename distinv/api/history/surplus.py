@@ -32,6 +32,11 @@ class CountWithSurplus:
         """The time for goods that the count included. Send it with `happened=True`."""
         return self.at - timedelta(microseconds=1)
 
+    @property
+    def has_later_count(self) -> bool:
+        """Whether goods that came after this count may be part of another. They need their time."""
+        return self.last_counted_at.replace(second=0, microsecond=0) > self.at
+
 
 async def count_with_surplus(
     backend: Backend, record: Incoming, location: str, skus: Collection[str] | None = None
@@ -78,22 +83,29 @@ async def _time_of_surplus(
         if entry.at < since:
             break
         entries.append(entry)
-    if found_at := _time_of_booked_surplus(reversed(entries), since):
+    latest_at = datetime_of(latest.time_us)
+    if found_at := _time_of_booked_surplus(reversed(entries), since, latest_at):
         return found_at
     is_open_surplus = not latest.applied_seq and (latest.known_variance or 0) > 0
-    return datetime_of(latest.time_us) if is_open_surplus else None
+    return latest_at if is_open_surplus else None
 
 
-def _time_of_booked_surplus(entries: Iterable[LedgerEntry], since: datetime) -> datetime | None:
+def _time_of_booked_surplus(
+    entries: Iterable[LedgerEntry], since: datetime, latest_at: datetime
+) -> datetime | None:
     """Return when a surplus was found, unless later entries have taken all of it back.
 
     The latest count is not enough, because a recount confirms a surplus without a variance.
     """
     surplus = 0
     found_at = None
+    counted_at = latest_at
     for entry in entries:
+        # An `already_counted` entry only changes the variance of an earlier count.
+        if is_count(entry) and entry.kind != "already_counted":
+            counted_at = entry.counted_at or entry.at
         if not surplus:
-            found_at = entry.counted_at or entry.at
+            found_at = counted_at
             if not is_count(entry) or found_at <= since:
                 continue
         # An undone count lowers this figure, and so does a delivery that the count included.

@@ -46,6 +46,22 @@ def test_arrival_asks_whether_the_count_included_it(shop, counted, options, answ
     assert (on_hand(shop)["hamburg"], lines_of(shop, "truck")["MUG"]) == (mugs, (12, 12, 0))
 
 
+def test_question_names_a_later_count_that_may_include_the_goods(shop, counted):
+    with pytest.raises(AnswerNeeded) as caught:
+        shop.receive(TRUCKLOAD, against="truck")
+    assert "state their time" not in str(caught.value)
+    count(shop, 24)
+    with pytest.raises(AnswerNeeded, match=r"between it and the count on .* state their time"):
+        shop.receive(TRUCKLOAD, against="truck")
+
+
+def test_reversed_arrival_is_dated_before_its_count_again(shop, counted):
+    included = answers_to(shop.receive, TRUCKLOAD, against="truck")[0]
+    shop.reverse(shop.receive(TRUCKLOAD, **included).seq, reason="correction")
+    shop.receive(TRUCKLOAD, **answers_to(shop.receive, TRUCKLOAD, against="truck")[0])
+    assert on_hand(shop)["hamburg"] == 12
+
+
 def test_kit_is_asked_about_by_its_parts(shop, counted):
     shop.put_item("SET", components={"MUG": 6})
     assert answers_to(shop.receive, {"SET": 2}, against="truck")

@@ -18,7 +18,7 @@ from distinv.web.idempotency import is_stored
 from distinv.web.page.frame.language import FormError
 from distinv.web.page.frame.listing import ROWS, FilteredRows, Row, cooperatively, page_number
 from distinv.web.page.frame.visit import READ_TIMEOUT_S, PageRoute, Visit, new_key
-from distinv.web.page.goods import queued, reporting
+from distinv.web.page.goods import header, queued, reporting
 from distinv.web.page.goods.counted_deliveries import ANSWER_FIELD
 
 RECORD = "/ui/incoming/record"
@@ -179,12 +179,12 @@ async def _send_close(visit: Visit, record: Incoming, key: str) -> Receipt:
 
 
 async def _time_of_return(visit: Visit, record: Incoming, source: str) -> datetime | None:
-    """Return a time before the count that included the returned goods, or None for now."""
+    """Return a time before the count that included the returned goods, or else the typed one."""
     _ = visit.language
     count = await count_with_surplus(backend_of(visit.client), record, source)
     answer = visit.form.get(ANSWER_FIELD)
     if count is None or answer == "no":
-        return None
+        return header.time(visit)
     if answer != "yes":
         raise FormError(_("Nothing was booked. First answer the question about the count."))
     # Closing has no option `happened`, so the servers ignore a time that is only minutes old.

@@ -1,7 +1,7 @@
 """The view Incoming: its list, a record's page, Close, and the form of a purchase order."""
 
 import csv
-from datetime import date
+from datetime import date, timedelta
 
 import anyio
 import pytest
@@ -264,6 +264,20 @@ async def test_close_asks_whether_a_count_included_returned_goods(shop, truck, a
     await anyio.sleep(400)
     assert "Booked" in await tab.press("Yes, close it", counted=answer)
     assert await on_hand(shop) == left
+
+
+async def test_close_takes_the_time_of_goods_that_returned_between_two_counts(shop, truck):
+    await anyio.sleep(1)
+    first = await shop.client.set_on_hand("MUG", 4, reason="count", force=True)
+    await anyio.sleep(61)
+    await shop.client.set_on_hand("MUG", 6, reason="count", force=True)
+    await anyio.sleep(300)
+    tab = await opened(shop, f"{TRUCK}&close=1")
+    assert "between the two counts" in await tab.press("Yes, close it", goods="returned")
+    assert 'name="arrived_at"' in tab.html
+    time = {"arrived_at": f"{first.at + timedelta(seconds=5):%FT%T}", "utc_offset": "+00:00"}
+    assert "Booked" in await tab.press("Yes, close it", counted="no", **time)
+    assert await on_hand(shop) == 6
 
 
 async def test_close_mentions_a_surplus_at_the_destination(shop, truck):
