@@ -1,0 +1,1 @@
+"""A shop whose deliveries and returns reach the books through every route."""
