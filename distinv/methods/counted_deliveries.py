@@ -33,14 +33,16 @@ async def send_arrival(backend: Backend, call: Call[Receipt], timeout: Timeout) 
     reference = _record_named_by(operation)
     may_read = backend.claims is None or backend.claims.may("read")
     is_undated = operation.about.stated_time is None
-    if reference and is_undated and may_read and not backend.is_partitioned:
-        timed = TimedBackend(backend, timeout)
+    if not (reference and is_undated and may_read) or backend.is_partitioned:
+        return await send(backend, call, timeout)
+    timed = TimedBackend(backend, timeout)
+    with backend.keeping_place(call):
         try:
             with suppress(UnknownIncoming):  # The command settles nothing, or will be refused.
                 await _ask(timed, call, await timed.query(query_builders.get_incoming(reference)))
         except DistinvError as error:
             raise backend.error_before_sending(call.idempotency_key, error) from None
-    return await send(backend, call, timeout)
+        return await send(backend, call, timeout)
 
 
 def _record_named_by(operation: Operation) -> str:

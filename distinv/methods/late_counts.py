@@ -55,20 +55,41 @@ async def send_with_checked_reversals(
     """Like `send_checked`, for any command. It refuses a count that would need an answer."""
     checked = [index for index, each in enumerate(call.operations) if each.kind in _CHECKED_KINDS]
     if checked and _may_read(backend):
+        timed = TimedBackend(backend, timeout)
         skus = dict(call.receipt_skus)
 
-        async def check(timed: Backend, index: int) -> None:
+        async def check(backend: Backend, index: int) -> None:
             operation = call.operations[index]
             if isinstance(operation, _REVERSALS):
-                await _check_reversal(timed, call, operation, skus.get(index))
-            elif operation.kind in _COUNT_KINDS:
-                await _check_combined_count(timed, call, operation)
+                await _check_reversal(backend, call, operation, skus.get(index))
+            elif operation.kind == Kind.APPLY_COUNT or imported & _dated_skus(operation):
+                await _check_combined_count(backend, call, operation)
 
         try:
-            await TimedBackend(backend, timeout).run_each(check, checked)
+            imported = await _skus_with_spans(timed, _earliest_counts(call))
+            await timed.run_each(check, checked)
         except DistinvError as error:
             raise backend.error_before_sending(call.idempotency_key, error) from None
     return await send(backend, call, timeout)
+
+
+def _dated_skus(operation: Operation) -> set[str]:
+    """Return the items that an operation counts at a stated time."""
+    if operation.about.occurred_at_us is None:
+        return set()
+    if isinstance(operation, RecordCount | AddToCount):
+        return {line.sku for line in operation.lines}
+    return {operation.sku} if isinstance(operation, SetOnHand) else set()
+
+
+def _earliest_counts(call: Call[Receipt]) -> dict[LevelKey, int]:
+    """Return the first time at which each item is counted, so that one search serves all."""
+    times: dict[LevelKey, int] = {}
+    for operation in call.operations:
+        time_us = operation.about.occurred_at_us or 0
+        for sku in _dated_skus(operation):
+            times[sku, ""] = min(time_us, times.get((sku, ""), time_us))
+    return times
 
 
 def _may_read(backend: Backend) -> bool:

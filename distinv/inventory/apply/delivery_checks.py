@@ -4,7 +4,7 @@ They apply only if `Transaction.books_once`. None of them changes anything, so
 `incoming.preview` can run them for a client that wants to know before it sends.
 """
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterator
 from contextlib import suppress
 
@@ -106,7 +106,12 @@ def _check_note_is_new(
 def _equal_delivery(
     transaction: Transaction, row: IncomingRow, number: str, units: Counter[str]
 ) -> int | None:
-    """Return the newest unreversed command that brought a record these units under a number."""
+    """Return an unreversed command that brought a record these units under a number.
+
+    The batches of an import are added up, because a long note has several.
+    """
+    own_import_id, _, _ = transaction.key.rpartition(":")
+    totals: defaultdict[str | int, Counter[str]] = defaultdict(Counter)
     ledger = transaction.tables.ledger
     first = max(row.created_seq, ledger.horizon.seq + 1)
     for seq in ledger.seqs_of_reference(number, first, transaction.seq - 1, newest_first=True):
@@ -116,14 +121,17 @@ def _equal_delivery(
             continue
         charge_pass(transaction, record)
         deliveries = list(_deliveries_in(record, row, number))
-        in_all = Counter[str]()
-        for delivery in deliveries:
-            in_all.update(delivery)
-        if units not in (*deliveries, in_all) or _is_of_same_import(record, transaction.key):
+        import_id = _import_id_of(record)
+        if not deliveries or (import_id and import_id == own_import_id):
             continue
         allowance = Allowance(transaction, record)
         left = allowance.left(allowance.totals_at(transaction.seq))
-        if any(rest and line.sku in units for line, rest in left.items()):
+        if not any(rest and line.sku in units for line, rest in left.items()):
+            continue
+        total = totals[import_id or seq]
+        for delivery in deliveries:
+            total.update(delivery)
+        if units in (*deliveries, total):
             return seq
     return None
 
@@ -142,15 +150,14 @@ def _deliveries_in(record: Record, row: IncomingRow, number: str) -> Iterator[Co
             change = None
 
 
-def _is_of_same_import(record: Record, key: str) -> bool:
-    """Return whether a command is another batch of the import that has sent `key`.
+def _import_id_of(record: Record) -> str:
+    """Return the id of the import whose batch a command is, or "".
 
-    The key of a batch is the import's id, a colon and a number. The id also ends its note.
+    The key of a batch is that id, a colon and a number. The id also ends its note.
     """
-    import_id, _, _ = key.rpartition(":")
-    if not import_id or _key_of(record).rpartition(":")[0] != import_id:
-        return False
-    return any(effect.about.note.endswith(f"import {import_id}") for effect in record.effects)
+    import_id, _, _ = _key_of(record).rpartition(":")
+    is_marked = any(effect.about.note.endswith(f"import {import_id}") for effect in record.effects)
+    return import_id if is_marked else ""
 
 
 def _key_of(record: Record) -> str:

@@ -27,24 +27,27 @@ def _is_repeated(state: State, record: Record, units: Counter[str]) -> bool:
         return False
     if not all(record.line(sku).received for sku in units):
         return False
-    for seq, effects in state.history.items():
-        if seq < record.created_seq or _is_of_same_import(effects, state.effects.key):
-            continue
+    own_import = state.effects.key.rpartition(":")[0]
+    later_notes: dict[str | int, list[Counter[str]]] = {}
+    for seq, effects in sorted(state.history.items(), reverse=True):
         notes = effects.deliveries.get((record.reference, number), [])
-        is_equal = units in notes or units == sum(notes, Counter[str]())
-        if not is_equal:
+        if seq < record.created_seq or not notes or _import_of(effects) == own_import:
             continue
         unreversed = [part.level for part, rest in left(state, seq).items() if rest]
-        if any(sku in units for sku, _ in unreversed):
+        if not any(sku in units for sku, _ in unreversed):
+            continue
+        together = later_notes.setdefault(_import_of(effects) or seq, [])
+        together += notes
+        if units in notes or units == sum(together, Counter[str]()):
             return True
     return False
 
 
-def _is_of_same_import(effects: Effects, key: str) -> bool:
-    import_id = key.rpartition(":")[0]
-    notes = [operation["note"] or "" for operation in effects.operations]
+def _import_of(effects: Effects) -> str | None:
+    import_id = effects.key.rpartition(":")[0]
+    notes = [operation.get("note") or "" for operation in effects.operations]
     is_marked = any(note.endswith(f"import {import_id}") for note in notes)
-    return bool(import_id) and is_marked and effects.key.rpartition(":")[0] == import_id
+    return import_id if import_id and is_marked else None
 
 
 def _breaks_promise(state: State, record: Record, arrived: Quantities) -> bool:

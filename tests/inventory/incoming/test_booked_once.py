@@ -153,6 +153,14 @@ def test_batches_of_one_import_are_not_compared(shop, order):
     assert refused(shop.receive, {"CUP": 1}, idempotency_key="delivery:18", **NOTE)
 
 
+def test_note_that_an_import_has_sent_in_batches_is_recognized_whole(shop, order):
+    for key, lines in ("monday:1", POTS), ("monday:2", {"CUP": 1}):
+        shop.receive(lines, idempotency_key=key, note="import monday", **NOTE)
+    assert refused(shop.receive, POTS | {"CUP": 1}, **NOTE) == "note_is_booked"
+    for pots in 1, 2, 3:  # Pallets that were entered by hand are not added up.
+        shop.receive({"POT": pots}, against="PO-7", reference="DN-2")
+
+
 def test_search_for_a_note_gives_up_instead_of_refusing(shop, order, monkeypatch):
     shop.receive(POTS, **NOTE)
     monkeypatch.setattr(timeline, "BUDGET", 0)

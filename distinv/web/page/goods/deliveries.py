@@ -156,7 +156,7 @@ class Delivery:
             locations.append(self.source)
             move = Move(self.source, self.extra)
         try:
-            await self._check_note()
+            await self._check_as_if_live()
             booked = await Submission(visit, send, key, self.units, locations, move).book(time)
         except IdempotencyKeyReused as error:
             if not await self._has_settled_named_record(error.original_seq):
@@ -204,16 +204,17 @@ class Delivery:
                 _("Not booked: {reference} has none of these goods.", reference=self.choice)
             )
 
-    async def _check_note(self) -> None:
-        """Raise Rejected for a note that is booked. The servers do not check a dated entry."""
-        if self.record is None or not self._reference or is_confirmed(self._visit):
+    async def _check_as_if_live(self) -> None:
+        """Raise the refusals that have an offer. The servers skip them for a dated entry."""
+        if self.record is None or is_confirmed(self._visit):
             return
-        against = self.record.reference
-        call = calls.receive(self._lines, against=against, reference=self._reference)
+        call = calls.receive(
+            self._lines, location=self.location, against=self.choice, reference=self._reference
+        )
         (delivery,) = call.operations
         assert isinstance(delivery, ReceiveAgainst)
         refusal = await refusal_of(backend_of(self._visit.client), delivery)
-        if refusal is not None and reason_of(refusal)[0] is Reason.NOTE_IS_BOOKED:
+        if refusal is not None:
             raise refusal
 
     def _offer(self, error: Rejected) -> None:

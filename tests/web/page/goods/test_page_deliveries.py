@@ -55,6 +55,12 @@ async def count_mugs(shop, quantity, location="main"):
     await anyio.sleep(1)
 
 
+async def delayed(shop):
+    """Return the fields of an entry that has waited in the queue since PO-7 was ordered."""
+    began = (await shop.client.get_incoming("PO-7")).created_at
+    return {"made_at": int(began.timestamp() * 1000), "is_delayed": "yes"}
+
+
 def words(screen):
     return " ".join(screen.text.split())
 
@@ -231,10 +237,7 @@ async def test_items_page_asks_for_the_order(shop, order):
 @pytest.mark.parametrize("is_delayed", [False, True], ids=["live", "queued"])
 async def test_note_that_is_booked_asks_for_a_second_pallet(shop, order, is_delayed):
     await shop.client.receive({"MUG": 1}, against="PO-7", reference="DN-1")
-    fields = {"delivery_note": "DN-1"}
-    if is_delayed:
-        began = (await shop.client.get_incoming("PO-7")).created_at
-        fields |= {"made_at": int(began.timestamp() * 1000), "is_delayed": "yes"}
+    fields = {"delivery_note": "DN-1"} | (await delayed(shop) if is_delayed else {})
     refused = await (await scan(shop, 1, "against=PO-7")).send("book", **fields)
     assert "DN-1 is already booked with the same goods" in refused.text
     assert "such as a second pallet?" in refused.text
@@ -250,14 +253,16 @@ async def test_booked_note_of_a_shipment_is_recognized_if_less_is_left_in_transi
     await shop.stock.catch_up()
     refused = await (await scan(shop, 2, "against=truck")).send("book", delivery_note="DN-1")
     assert "DN-1 is already booked with the same goods" in refused.text
-    assert await on_hand(shop, location="york") == 2
+    assert await on_hand(shop) == 2
 
 
-async def test_delivery_at_another_location_asks_if_backorders_wait_for_it(shop, order):
+@pytest.mark.parametrize("is_delayed", [False, True], ids=["live", "queued"])
+async def test_delivery_at_another_location_asks_if_backorders_wait(shop, order, is_delayed):
     await shop.client.put_location("york")
     await shop.client.backorder({"MUG": 8}, at_most="incoming")
     await shop.stock.catch_up()
-    refused = await (await scan(shop, 3, "against=PO-7")).send("book", location="york")
+    fields = {"location": "york"} | (await delayed(shop) if is_delayed else {})
+    refused = await (await scan(shop, 3, "against=PO-7")).send("book", **fields)
     assert "backorders at main are waiting for Blue mug" in refused.text
     await refused.send("book anyway")
     assert (await shop.client.level("MUG", "york")).on_hand == 3
