@@ -30,7 +30,7 @@ from distinv.files.reading.saved.review import combined, draft_of
 from distinv.layout import IGNORE, Layout
 from distinv.model import Question
 
-_MOVEMENT_MEANINGS = ("in", "out", "skip")
+_MOVEMENT_MEANINGS: tuple[str, ...] = ("in", "out", "skip")
 _ORDER_MEANINGS = ("sold", "cancel", "return", "skip")
 
 
@@ -99,6 +99,8 @@ class NextFile:
         if len(roles_in(draft.layout, columns)) < len(columns):
             return {}
         meanings = _ORDER_MEANINGS if self.remembered.kind == "orders" else _MOVEMENT_MEANINGS
+        if self.remembered.kind == "expect":  # A delivery adds the goods that were "received".
+            meanings = ("skip",)
         statuses = {}
         for word, meaning in other.statuses.items():
             if meaning in meanings and not other.is_guess(f"statuses.{word}"):

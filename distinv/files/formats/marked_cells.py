@@ -19,8 +19,8 @@ ERRORS = frozenset(_ERROR_CODES.split())
 
 They are not in `words.toml`, which would double the start-up time of the workbook loader.
 """
-_QUANTITIES = ("returned_quantity", "cancelled_quantity", "subtract")
-DETAILS = ("name", "barcode", "reorder_point")
+_QUANTITIES = ("returned_quantity", "cancelled_quantity", "received_quantity", "subtract")
+DETAILS = ("name", "barcode", "reorder_point", "reorder_up_to", "reorder_multiple", "supplier")
 """Columns that `item_details` judges later. In a stock file they matter only for new items."""
 
 

@@ -213,8 +213,9 @@ class FirstPass:
         has_goods = self._has_goods(row, name)
         if choice == "skip" or (self._is_from_shop and not has_goods):
             raise NothingToDo(_NO_SKU)
-        if choice is None and has_goods and (name or self._is_from_shop):
-            raise asking(ask_about_missing_skus(name or None, may_skip=self._is_from_shop))
+        may_be_charge = self._is_from_shop or self.kind.name == "expect"
+        if choice is None and has_goods and (name or may_be_charge):
+            raise asking(ask_about_missing_skus(name or None, may_skip=may_be_charge))
         if choice == "name" and has_goods:
             raise InvalidRequest(Message("this line has neither a SKU nor a name; enter one"))
 

@@ -276,6 +276,7 @@ class Import(ABC):
         first_pass.skus = skus_by_code
         self.first_pass = first_pass
         self.details = first_pass.details
+        self.details.is_partitioned = backend.is_partitioned
         # The pass yields None after each part of the file, so that progress can be shown.
         steps = first_pass.run()
         is_finished = False

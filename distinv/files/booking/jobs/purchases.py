@@ -3,25 +3,34 @@
 These commands need no keys, because a rerun finds each order as the file states it.
 """
 
-from collections import defaultdict
-from collections.abc import Sequence
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Mapping, Sequence
 from datetime import date
+from functools import partial
 from typing import NamedTuple
+
+from attrs import evolve
 
 from distinv._util.messages import Message
 from distinv.api import calls
 from distinv.api.calls import Call
-from distinv.errors import DistinvError, InvalidRequest, NotFound, Rejected
-from distinv.files.booking.documents.document import is_month_first
+from distinv.errors import DistinvError, InvalidRequest, NotFound, Rejected, UnknownItem
 from distinv.files.booking.documents.mentions import ask_about_mentions
-from distinv.files.booking.documents.records import record_named, units_of
+from distinv.files.booking.documents.records import record_named
 from distinv.files.booking.jobs.batches import BatchImport
 from distinv.files.booking.jobs.importing import ShowProgress
+from distinv.files.booking.report.tally import WITH_A_TOTAL
+from distinv.files.booking.stock.names import Problem
+from distinv.files.formats.cell_formats import is_total
 from distinv.files.formats.date_spellings import read_time
 from distinv.files.questions import answer, asking
 from distinv.files.reading.layouts.order_signs import number_in_titles
+from distinv.files.reading.rows.corrections import RECEIVED
+from distinv.files.reading.rows.dating import are_due_month_first
 from distinv.files.reading.rows.import_rows import ImportRow
-from distinv.model import Incoming, Question, Receipt, datetime_of
+from distinv.model import Incoming, Question, Receipt
+
+_NOTHING_OUTSTANDING = Message("with nothing outstanding")
 
 
 class _Terms(NamedTuple):
@@ -39,6 +48,24 @@ class _Terms(NamedTuple):
 class PurchaseImport(BatchImport):
     """The import of a file of the kind "expect"."""
 
+    def _reject_names(self, items: Mapping[str, Problem], locations: Mapping[str, Problem]) -> None:
+        """Leave out the unknown SKUs that are no goods, or of which nothing is expected."""
+        unlisted = self._table.options.unlisted_items or ()
+        unknown = {sku for sku, (code, _) in items.items() if code == UnknownItem.code}
+        rows = [row for row in self._rows() if row.sku in unknown]
+        expected = _expected_units(rows, None)
+        # A total cannot be checked if it may include received or cancelled units.
+        has_unchecked_totals = any(map(self._table.heading_for, (RECEIVED, "status")))
+        for row in rows:
+            if row.sku in unlisted:
+                self.tally.ignore(row.line, Message("that are no items"))
+            elif is_total(row.sku) and has_unchecked_totals:
+                self.tally.ignore(row.line, WITH_A_TOTAL)
+            elif not expected[row.sku]:
+                self.tally.ignore(row.line, _NOTHING_OUTSTANDING)
+        offers = {sku: _with_offer_to_skip(sku, items[sku], unlisted) for sku in unknown}
+        super()._reject_names({**items, **offers}, locations)
+
     async def prepare(self) -> None:
         """Compare each order with the recorded one. Raises AnswerNeeded or InvalidRequest."""
         orders = await self._backend.run_blocking(self._orders)
@@ -46,9 +73,9 @@ class PurchaseImport(BatchImport):
         if self._table.options.against is None and not self.is_stopped:
             new = [rows for rows, old in zip(orders.values(), records, strict=True) if not old]
             await ask_about_mentions(self._backend, self._table, new)
-        today = datetime_of(self._backend.clock_us()).date()
-        days = [row.due for rows in orders.values() for row in rows if row.due]
-        self._is_month_first = is_month_first(days, today)
+        days = {row.due for rows in orders.values() for row in rows if row.due}
+        read_days = partial(are_due_month_first, self._table, days)
+        self._is_month_first = await self._backend.run_blocking(read_days)
         self._calls: list[tuple[Call[Receipt], Sequence[ImportRow]]] = []
         self._questions: list[Question] = []
         for (name, rows), record in zip(orders.items(), records, strict=True):
@@ -70,25 +97,38 @@ class PurchaseImport(BatchImport):
 
     def _plan(self, name: str, rows: Sequence[ImportRow], old: Incoming | None) -> None:
         """Add an order's command or question, unless it is recorded. Raises InvalidRequest."""
+        units = _expected_units(rows, old)
+        if old is None and not units.total():
+            for row in rows:
+                self.tally.ignore(row.line, _NOTHING_OUTSTANDING)
+            return
         if not name:
             raise InvalidRequest(Message("the order has no number; enter one as its reference"))
         if old and old.source:
             text = Message("{name!r} is a shipment; give the order another number", name=name)
             raise InvalidRequest(text)
         terms = self._terms_of(name, rows)
-        units = dict(units_of(rows))
         if old is not None:
             choice = (self._table.options.documents or {}).get(name)
-            ordered = {line.sku: line.expected for line in old.lines if line.expected}
+            ordered = Counter({line.sku: line.expected for line in old.lines})
             if choice == "book":  # The order keeps the items that the file lacks.
-                units = ordered | units
+                units = Counter({**ordered, **units})
             is_recorded = units == ordered and terms.agree_with(old)
-            if is_recorded or choice == "skip":
+            has_ended = old.state != "open" and not units.total()
+            if is_recorded or has_ended or choice == "skip":
                 self.tally.accept({row.line for row in rows}, replayed=True)
                 return
             if choice is None:
                 self._questions.append(_change_question(name))
-        call = calls.expect(units, reference=name, update=bool(old), **terms._asdict())
+        if not units.total():
+            self._calls.append((calls.close_incoming(name), rows))
+            note = Message(
+                "the purchase order {name!r} is closed, because nothing is outstanding", name=name
+            )
+            self._table.notes.append(note)
+            return
+        lines = {sku: quantity for sku, quantity in units.items() if quantity}
+        call = calls.expect(lines, reference=name, update=bool(old), **terms._asdict())
         self._calls.append((call, rows))
         note = Message("the lines belong to the purchase order {name!r}", name=name)
         if terms.due:
@@ -132,6 +172,33 @@ class PurchaseImport(BatchImport):
     def _reject_order(self, rows: Sequence[ImportRow], error: DistinvError) -> None:
         for row in rows:
             self.tally.reject_for(row.line, error)
+
+
+def _expected_units(rows: Iterable[ImportRow], old: Incoming | None) -> Counter[str]:
+    """Return the units that a record must expect of each item, including any 0.
+
+    An import books no goods, so the units that only the file has received are taken off the order.
+    """
+    ordered: Counter[str] = Counter()
+    received: Counter[str] = Counter()
+    for row in rows:
+        units = received if row.column == RECEIVED else ordered
+        units[row.sku] += row.quantity
+    booked = Counter({line.sku: line.received for line in old.lines} if old else {})
+    for sku, quantity in ordered.items():
+        unbooked = min(received[sku], quantity) - booked[sku]
+        ordered[sku] = quantity - max(0, unbooked)
+    return ordered
+
+
+def _with_offer_to_skip(sku: str, problem: Problem, unlisted: Sequence[str]) -> Problem:
+    """Add the answer that an unknown SKU, such as `FREIGHT`, is no item."""
+    code, cause = problem
+    label = Message("leave out the lines of {sku!r}, which are no goods", sku=sku)
+    skip = answer(label, unlisted_items=[*unlisted, sku])
+    if isinstance(cause, Question):
+        return code, evolve(cause, answers=(*cause.answers, skip))
+    return code, Question("unlisted_items", "", cause, (skip,))
 
 
 def _change_question(name: str) -> Question:

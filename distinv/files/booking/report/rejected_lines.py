@@ -11,7 +11,7 @@ from distinv.errors import StorageError
 from distinv.files.formats.cell_formats import clean, is_blank
 from distinv.files.formats.writing import as_text, replacing, write_rows
 from distinv.files.reading.rows.columns import PART_OF
-from distinv.files.reading.rows.corrections import INHERITED_CHARS
+from distinv.files.reading.rows.corrections import INHERITED_CHARS, Corrections
 from distinv.files.reading.rows.spans import NOW
 from distinv.files.reading.rows.table import Table
 from distinv.model import datetime_of
@@ -91,6 +91,7 @@ def _rows(
     """Yield the rejected rows in a form that can be imported without the rest of the file."""
     reference_column = _column_of(table, "reference")
     previous_reference = ""
+    corrections = Corrections(table.wanted, None, lambda word: None)
     for row in table.cell_rows():
         padding = [""] * (len(table.headings) - len(row.cells))
         cells = [*row.cells, *padding]
@@ -98,6 +99,8 @@ def _rows(
             # A line without a reference belongs to the order above, which may not be written.
             cells[reference_column] = cells[reference_column] or previous_reference
             previous_reference = str(cells[reference_column])[:INHERITED_CHARS]
+        if table.kind == "expect":
+            _continue_purchase(cells, table, corrections)
         if row.line not in rejected:
             continue
         # The quantities were read in the item's unit, such as kg. Writing 25 as 25.0 makes sure
@@ -122,6 +125,15 @@ def _column_of(table: Table, role: str) -> int | None:
     """Return the index of the first column with this role, if there is one."""
     columns = table.columns.cells.get(role)
     return columns[0] if columns else None
+
+
+def _continue_purchase(cells: list[Any], table: Table, corrections: Corrections) -> None:
+    """Repeat the details in a purchase order's first row, which may not be written."""
+    positions = {role: found[0] for role, found in table.columns.cells.items() if role != "status"}
+    values = {role: cells[position] for role, position in positions.items()}
+    corrections.continue_purchase(values)
+    for role, position in positions.items():
+        cells[position] = values[role]
 
 
 def _add_decimal_point(cells: list[Any], table: Table) -> None:

@@ -24,9 +24,10 @@ from distinv.files.booking.report.tally import Tally
 from distinv.files.booking.stock.names import Names, ignoring, scan_items
 from distinv.files.booking.stock.units import NEW_ITEM, UnitConverter
 from distinv.files.formats.barcode_cells import barcodes_in
-from distinv.files.formats.cell_formats import is_blank
-from distinv.files.questions import creating
+from distinv.files.formats.cell_formats import is_blank, number_of
+from distinv.files.questions import CREATE_AS_WRITTEN, creating
 from distinv.files.reading.rows.import_rows import ImportRow, UnreadNumber, amount_of
+from distinv.files.reading.rows.roles import REORDER_TERMS
 from distinv.files.reading.rows.row_reader import Row
 from distinv.files.reading.rows.table import Table
 from distinv.inventory.protocol.barcodes import codes_of, normal_form
@@ -51,6 +52,8 @@ _LABELS = {
     "reorder_point": Message("reorder points"),
     "reorder_up_to": Message("levels to fill up to"),
     "reorder_multiple": Message("order multiples"),
+    "reorder_location": Message("locations"),
+    "supplier": Message("suppliers"),
 }
 SUPPLIER = "supplier"
 """The role of a column, and the attribute that it sets."""
@@ -101,6 +104,7 @@ class ItemDetails:
         self._only_new = table.kind != "items"
         self._cells: list[_Cells] = []
         self.has_barcode_column = False
+        self.is_partitioned = False
         self.barcodes: dict[str, tuple[str, ...]] = {}
         """The valid barcodes, by SKU."""
         self._names: dict[str, _Name] = {}
@@ -113,7 +117,7 @@ class ItemDetails:
         """The valid reorder points, by SKU and location."""
         self.new_locations: dict[str, None] = {}
         """The locations that must be created for them."""
-        self._suppliers: dict[str, str] = {}
+        self._suppliers: dict[str, _Name] = {}
         self._attributes: dict[str, Mapping[str, Any]] = {}
         """The present attributes of the items that get a supplier."""
         self.notes: dict[str, str] = {}
@@ -130,20 +134,30 @@ class ItemDetails:
         if self._table.kind in ("set", "items") and row.values.get("name"):
             self._names.setdefault(parsed.sku, _Name(row.line, str(row.values["name"])))
         barcode = row.values.get("barcode")
-        if not is_blank(row.values.get(SUPPLIER)):
-            self._note_supplier(parsed.sku, str(row.values[SUPPLIER]))
+        if self._table.kind in ("set", "items") and not is_blank(row.values.get(SUPPLIER)):
+            self._note_supplier(parsed.sku, _Name(row.line, str(row.values[SUPPLIER])))
         roles = [role for role in _Point._fields if role in row.values]
-        figures = {role: row.values[role] for role in roles if not is_blank(row.values[role])}
+        figures = {
+            role: row.values[role] for role in roles if self._is_stated(role, row.values[role])
+        }
         if barcode is None and not figures:
             return
         if barcode is not None:
             self.has_barcode_column = True
         unit = parsed.item.unit if parsed.item else None
         location = str(row.values.get("reorder_location") or ALL_LOCATIONS)
+        if is_blank(location) and location not in self._table.locations:
+            location = ALL_LOCATIONS
         self._cells.append(_Cells(row.line, parsed.sku, barcode, figures, location, unit or ""))
 
-    def _note_supplier(self, sku: str, supplier: str) -> None:
-        if supplier != self._suppliers.setdefault(sku, supplier):
+    def _is_stated(self, role: str, cell: Any) -> bool:
+        """Return whether a figure is set. Other programs export 0 for a missing term."""
+        if role in REORDER_TERMS and number_of(str(cell)) == 0:
+            return self._table.heading_for(role) == role
+        return not is_blank(cell)
+
+    def _note_supplier(self, sku: str, supplier: _Name) -> None:
+        if supplier.text != self._suppliers.setdefault(sku, supplier).text:
             self.notes["suppliers"] = Message(
                 "items with several suppliers get the first one, such as {sku!r}", sku=sku
             )
@@ -170,8 +184,9 @@ class ItemDetails:
         self.are_items_new = all(item is None for item in names.items.values())
         self._index_names(names)
         if self._only_new:
-            self._validate_names(names.items)
+            self._names = self._valid_texts("name", self._names, names)
             rows = self._of_new_items(rows, names.items)
+            self._suppliers = self._valid_texts(SUPPLIER, self._suppliers, names)
         else:
             self._names = {}  # The rows of a list of items carry their names.
         self._read_barcodes(rows)
@@ -197,29 +212,32 @@ class ItemDetails:
             name.line: name.text for name in self._names.values() if name.text in given
         }
 
-    def _validate_names(self, items: Mapping[str, ItemRow | None]) -> None:
-        """Keep only the valid names of new items, since a stock list never renames an item."""
+    def _valid_texts(self, role: str, texts: Mapping[str, _Name], names: Names) -> dict[str, _Name]:
+        """Return the valid names or suppliers of new items. A stock list changes no other item."""
         valid = {}
-        for sku, name in self._names.items():
-            if items.get(sku) is not None:
+        for sku, cell in texts.items():
+            if names.items.get(sku) is not None:
                 continue
+            item = PutItem(sku, cell.text)
+            if role == SUPPLIER:
+                item = PutItem(sku, attributes={SUPPLIER: cell.text})
             try:
-                PutItem(sku, name.text).check(LIMITS)
+                item.check(LIMITS)
             except InvalidRequest as error:
-                self._report_invalid(name.line, "name", error)
+                self._report_invalid(cell.line, role, error)
             else:
-                valid[sku] = name
-        self._names = valid
+                valid[sku] = cell
+        return valid
 
     def _of_new_items(
         self, rows: list[_Cells], items: Mapping[str, ItemRow | None]
     ) -> list[_Cells]:
         """Return the rows of new items, and tell the user if the details of others are ignored."""
         new = [cells for cells in rows if items.get(cells.sku) is None]
-        if len(new) < len(rows):
+        if len(new) < len(rows) or any(map(items.get, self._suppliers)):
             self.notes["existing"] = Message(
-                "the barcodes and reorder points of existing items stay as they are; to change "
-                "them, import the file as items"
+                "the barcodes, suppliers and reorder points of existing items stay as they are; to "
+                "change them, import the file as items"
             )
         return new
 
@@ -252,16 +270,20 @@ class ItemDetails:
         """Return whether a line's figures can be applied, and else report why not."""
         if "reorder_point" not in cells.figures:
             cause = Message("a level to fill up to or a multiple needs a reorder point in its line")
-            self._tally.reject(cells.line, InvalidRequest.code, cause)
+            self._report_invalid(cells.line, next(iter(cells.figures)), InvalidRequest(cause))
             return False
         if cells.location in (ALL_LOCATIONS, *self._table.locations):
             return True
         table = self._table
-        if table.has_export_headings or table.is_json or table.options.create:
+        # Under a plain `Location`, an unknown name may be that of a shelf.
+        is_own_key = table.is_json and table.heading_for("reorder_location") == "reorder_location"
+        if table.has_export_headings or is_own_key or table.options.create:
             self.new_locations[cells.location] = None
             return True
         cause = Message("unknown location {name!r}", name=cells.location)
-        self._tally.reject(cells.line, UnknownLocation.code, creating(cause))
+        effect = Message("let each reorder point cover all locations")
+        question = ignoring(table, "reorder_location", cause, effect, CREATE_AS_WRITTEN)
+        self._tally.reject(cells.line, UnknownLocation.code, question or creating(cause))
         return False
 
     def _read_points(self, rows: Sequence[_Cells], units: UnitConverter) -> None:
@@ -278,21 +300,32 @@ class ItemDetails:
         contradictory = set()
         for cells in rows:
             figures = by_line.get(cells.line, {})
-            if figures.keys() != cells.figures.keys():
+            if "reorder_point" not in figures:
                 continue
-            point = _Point(**figures)
-            try:
-                _setting(cells.sku, cells.location, point, NO_METADATA).check(LIMITS)
-            except InvalidRequest as error:
-                self._tally.reject_for(cells.line, error)
+            point = self._with_valid_terms(cells, _Point(**figures))
+            if cells.line in self._tally.rejected:
                 continue
-            if point != self._points.setdefault(cells.sku, {}).setdefault(cells.location, point):
-                contradictory.add(cells.sku)
+            first = self._points.setdefault(cells.sku, {}).setdefault(cells.location, point)
+            if point != first:
                 self._report_invalid(cells.line, "reorder_point", _second_point(cells))
-        if self._only_new:
             # A stock list keeps all these lines, and the first is no more right than the others.
-            for sku in contradictory:
-                del self._points[sku]
+            if self._only_new and point.reorder_point != first.reorder_point:
+                contradictory.add(cells.sku)
+        for sku in contradictory:
+            del self._points[sku]
+
+    def _with_valid_terms(self, cells: _Cells, point: _Point) -> _Point:
+        """Return a reorder point, but without its terms after reporting that they are invalid."""
+        setting = _setting(cells.sku, cells.location, point, NO_METADATA)
+        try:
+            setting.check(LIMITS)
+            if self.is_partitioned and isinstance(setting, SetReorderRule):
+                raise InvalidRequest(Message("partitions have only plain reorder points"))
+        except InvalidRequest as error:
+            terms = [role for role in REORDER_TERMS if role in cells.figures]
+            self._report_invalid(cells.line, terms[0] if terms else "reorder_location", error)
+            return _Point(point.reorder_point)
+        return point
 
     def _points_as_quantities(self, rows: Sequence[_Cells]) -> list[ImportRow]:
         """Return a row for each figure of a reorder point, to convert it like a quantity."""
@@ -338,7 +371,7 @@ class ItemDetails:
             await self._preview_barcodes(backend)
         if self._points:
             await self._preview_points(backend)
-        if self._suppliers:
+        if self._suppliers and not self._only_new:
             await scan_items(backend, self._keep_attributes)
 
     def _keep_attributes(self, items: Iterable[ItemRow]) -> None:
@@ -430,7 +463,7 @@ class ItemDetails:
             item = replace(item, name=self.name_of(sku))
         if sku in self._suppliers:
             others = self._attributes.get(sku, {}) if item.attributes is None else item.attributes
-            item = replace(item, attributes={**others, SUPPLIER: self._suppliers[sku]})
+            item = replace(item, attributes={**others, SUPPLIER: self._suppliers[sku].text})
         operations: list[Operation] = [item]
         if sku in self.barcodes:
             operations = [with_barcodes(item, self.barcodes[sku])]

@@ -20,8 +20,10 @@ from distinv.inventory.protocol.commands import (
     PutItem,
     PutLocation,
     SetComponents,
+    SetReorderRule,
     SetThresholds,
 )
+from distinv.inventory.protocol.incoming import ALL_LOCATIONS
 from distinv.inventory.protocol.outcomes import LocationRow
 from distinv.model import Remainder
 
@@ -67,9 +69,16 @@ class CreatedUndo:
             if subject.kind == "location":
                 operations.append(DeleteLocation(subject.name, self._about))
             else:
+                operations += self._removal_of_terms(subject.name)
                 version = self._history.items[subject.name].version
                 operations.append(DeleteItem(subject.name, version, self._about))
         return operations
+
+    def _removal_of_terms(self, sku: str) -> Iterator[Operation]:
+        """Remove the reorder terms that a stock list has set, since they prevent a deletion."""
+        rule = self._history.rules.get((sku, ALL_LOCATIONS))
+        if rule is not None and rule.point is not None:
+            yield SetReorderRule(sku, None, None, None, None, self._about)
 
     def _restoring(self, deleted: Iterable[Deleted]) -> Iterator[Operation]:
         about = self._about

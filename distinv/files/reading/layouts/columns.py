@@ -12,15 +12,15 @@ from distinv.files.questions import answer, asking
 from distinv.files.reading.layouts.places import existing_place
 from distinv.files.reading.layouts.statuses import meaning_of_flag
 from distinv.files.reading.layouts.topics import topic_of
-from distinv.files.reading.rows.columns import SEVERAL, Columns
+from distinv.files.reading.rows.columns import SEVERAL, Columns, Wanted
 from distinv.files.reading.rows.known_headings import (
     CHANGES,
-    GROUPS,
     KNOWN,
     is_free,
     matches,
     without_unit,
 )
+from distinv.files.reading.rows.roles import REORDER_TERMS
 from distinv.files.reading.rows.systems import System, systems
 from distinv.files.role_names import role_name
 from distinv.files.words import HEADING_CHARS, heading_of, words_for
@@ -29,8 +29,7 @@ from distinv.model import Question
 
 _OWN_HEADINGS = (*KNOWN, "scale", "attributes", "discontinued", "components")
 """distinv's own headings, which keep their meaning even if a location has the same name."""
-_GROUPED = {heading for groups in GROUPS.values() for group in groups for heading in group}
-_DISPENSABLE = ("name", "reorder_point", "date", "supplier", "due")
+_DISPENSABLE = ("name", "reorder_point", "date", "supplier", "due", *REORDER_TERMS)
 """Roles that an import of quantities leaves out rather than ask which column is meant."""
 
 
@@ -124,7 +123,8 @@ def _add_known(columns: Columns) -> None:
     """Give each open role to the heading that matches it best. Raises AnswerNeeded for ties."""
     roles = _open_roles(columns)
     # Each of a file's first rows is tried as the headings, and most of them are data.
-    if not any(_may_match(columns.headings[position], roles) for position in columns.unused):
+    unused = [columns.headings[position] for position in columns.unused]
+    if not any(_may_match(heading, roles, columns.wanted) for heading in unused):
         roles = []
     questions = []
     for role in roles:
@@ -145,11 +145,11 @@ def _add_known(columns: Columns) -> None:
     _add_german_order_number(columns)
 
 
-def _may_match(heading: str, roles: Sequence[str]) -> bool:
+def _may_match(heading: str, roles: Sequence[str], wanted: Wanted) -> bool:
     """Return whether `_positions_for` may find a heading for any of the roles."""
     if heading.strip().lower() in (*roles, "quantity", "auf lager") or meaning_of_flag(heading):
         return True
-    return heading_of(heading) in _GROUPED or without_unit(heading) in _GROUPED
+    return not wanted.known_headings.isdisjoint((heading_of(heading), without_unit(heading)))
 
 
 def _open_roles(columns: Columns) -> list[str]:
@@ -157,7 +157,7 @@ def _open_roles(columns: Columns) -> list[str]:
     settled = {role for role in columns.cells if role not in SEVERAL}
     # Only the user extends a SKU or a name, or adds packs. Lots are found later.
     settled |= {"variant", "name_part", "packs", "lot"}
-    if columns.wanted.subject == "changes":  # `evidence` asks about a status that matters.
+    if "status" not in columns.wanted.allowed:  # `evidence` asks about a status that matters.
         settled.add("status")
     if columns.by_location:
         settled |= {columns.wanted.amount, "location"}
@@ -170,7 +170,9 @@ def _positions_for(role: str, columns: Columns) -> list[int]:
     A stock list may just say `Qty`, but a `Difference` must never overwrite the stock.
     """
     free = {position: columns.headings[position] for position in columns.unused}
-    found = _best_matches(role, free)
+    if role in REORDER_TERMS and "reorder_point" not in columns.cells:
+        return _headed_exactly(role, free)  # A lone `Max quantity` may be a limit for customers.
+    found = _best_matches(role, free, columns.wanted)
     if found or role != "on_hand":
         return found
     levels = {
@@ -179,10 +181,10 @@ def _positions_for(role: str, columns: Columns) -> list[int]:
         if without_unit(heading) not in CHANGES
     }
     # `Auf Lager` ("in stock") may also hold yes or no, so any other quantity is preferred.
-    return _best_matches("quantity", levels) or _headed_exactly("auf lager", free)
+    return _best_matches("quantity", levels, columns.wanted) or _headed_exactly("auf lager", free)
 
 
-def _best_matches(role: str, free: Mapping[int, str]) -> list[int]:
+def _best_matches(role: str, free: Mapping[int, str], wanted: Wanted) -> list[int]:
     """Return the positions of the headings in the role's most preferred group that has any.
 
     The groups rank the headings, so that `Item code` wins over `EAN` without a question.
@@ -191,10 +193,11 @@ def _best_matches(role: str, free: Mapping[int, str]) -> list[int]:
     if role == "cancelled":  # Any heading such as `Cancelled on` or `Voided` is as good.
         exact = [position for position in free if meaning_of_flag(free[position]) == role]
     # The role's own name wins, except where a rival must be read too, or asked about.
-    if exact and role not in ("quantity", "on_hand", *SEVERAL):
+    is_purchase_number = role == "reference" and role in wanted.headings
+    if exact and role not in ("quantity", "on_hand", *SEVERAL) and not is_purchase_number:
         return exact
     spellings = {position: _spellings(heading, role) for position, heading in free.items()}
-    for group in GROUPS.get(role, ()):
+    for group in wanted.groups_of(role):
         found = [position for position in free if position in exact or spellings[position] & group]
         if found:
             return found
@@ -243,7 +246,7 @@ def _location_columns(
             continue
         if name in existing:
             found[position] = existing[name]
-        elif is_free(name):
+        elif is_free(name) and not _is_item_detail(name, columns.wanted):
             unknown[position] = columns.label(position)
     if not found:
         found = _stock_of_existing_locations(columns, unknown, locations)
@@ -254,6 +257,11 @@ def _location_columns(
             return {}  # A heading like "Shop" means "Location" here; it does not name a location.
         raise asking(_ask_which_stock(quantity, columns.label(position), location))
     return found | unknown if create else found
+
+
+def _is_item_detail(name: str, wanted: Wanted) -> bool:
+    """Return whether a normalized heading is like `Max quantity`, and so names no location."""
+    return name in wanted.known_headings and not matches("location", name)
 
 
 def _stock_of_existing_locations(

@@ -15,8 +15,9 @@ from distinv.files.reading.layouts.detection import open_table
 from distinv.files.reading.layouts.guessed_table import GuessedTable, first_roles
 from distinv.files.reading.layouts.titles import find_mentions
 from distinv.files.reading.rows.columns import Columns, Wanted
-from distinv.files.reading.rows.import_rows import COUNTED, kind_of
+from distinv.files.reading.rows.import_rows import kind_of
 from distinv.files.reading.rows.options import check_options
+from distinv.files.reading.rows.roles import ROLES
 from distinv.files.reading.rows.table import Table
 from distinv.files.words import flag_key, status_key
 from distinv.import_options import ImportOptions
@@ -127,7 +128,7 @@ def roles_by_heading(
 
 def _wanted_by(kind: str) -> Wanted:
     """Return the columns of a kind of import. `kind_of` would need a stocktake for a count."""
-    return COUNTED if kind == "count" else kind_of(kind, None).wanted
+    return ROLES[kind] if kind == "count" else kind_of(kind, None).wanted
 
 
 def _read_rows(table: Table) -> None:

@@ -15,8 +15,8 @@ from distinv.files.reading.layouts.order_numbers import may_be_order_numbers
 from distinv.files.reading.layouts.row_names import names_under
 from distinv.files.reading.layouts.topics import mentions, names_price, topic_of
 from distinv.files.reading.rows.columns import Columns
-from distinv.files.reading.rows.import_rows import ORDER_DETAILS
 from distinv.files.reading.rows.known_headings import direction_of, matches, says_in_stock
+from distinv.files.reading.rows.roles import ORDER_DETAILS
 from distinv.files.reading.rows.systems import System
 from distinv.files.role_names import role_name
 from distinv.files.words import flag_of, heading_of, words_for

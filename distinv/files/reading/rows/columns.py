@@ -6,11 +6,12 @@ from collections.abc import Collection, Mapping, Sequence
 from functools import cached_property
 from typing import TYPE_CHECKING
 
-from attrs import Factory, define, frozen
+from attrs import Factory, define, field, frozen
 
 from distinv._util.messages import Message
 from distinv.errors import InvalidRequest
 from distinv.files.questions import answer
+from distinv.files.reading.rows.known_headings import GROUPS
 from distinv.files.words import heading_of
 from distinv.layout import IGNORE, SkipRule
 from distinv.model import Answer
@@ -40,6 +41,18 @@ class Wanted:
     allowed: tuple[str, ...]
     subject: str
     """Subject of the file: `stock` (also used for items), `orders` or `changes`."""
+    headings: Mapping[str, list[frozenset[str]]] = field(factory=dict, hash=False)
+    """The groups of headings that replace those of `GROUPS` in this kind of import."""
+
+    def groups_of(self, role: str) -> list[frozenset[str]]:
+        """Return the normalized headings of a role, with the preferred group first."""
+        return self.headings.get(role) or GROUPS.get(role, [])
+
+    @cached_property
+    def known_headings(self) -> frozenset[str]:
+        """The normalized headings of all roles."""
+        groups = [group for role in (*GROUPS, *self.headings) for group in self.groups_of(role)]
+        return frozenset[str]().union(*groups)
 
     @cached_property
     def amount(self) -> str:
@@ -51,7 +64,8 @@ class Wanted:
         """All columns, including those that only modify another. See `corrections`."""
         modifiers = _MODIFIERS[self.subject] if self.amount else ()
         name_parts = ("name_part",) if "name" in self.allowed else ()
-        return *self.needed, *self.allowed, *modifiers, "variant", *name_parts
+        roles = *self.needed, *self.allowed, *modifiers, "variant", *name_parts
+        return tuple(dict.fromkeys(roles))
 
 
 @define

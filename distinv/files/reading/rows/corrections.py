@@ -9,7 +9,7 @@ from distinv.errors import InvalidRequest
 from distinv.files.formats.cell_formats import is_blank, is_total
 from distinv.files.questions import answer
 from distinv.files.reading.rows.columns import Wanted, ignore
-from distinv.files.words import flag_of
+from distinv.files.words import flag_of, status_key, words_for
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.layout import Layout
 from distinv.model import Question
@@ -23,6 +23,13 @@ SIGNED = " (negative)"
 """The suffix that limits a direction to negative lines. A positive one may be a reversal."""
 _AS_DIRECTION = {"sold": "out", "return": "in", "cancel": "skip"}
 """The direction for each meaning that the option `statuses` offers for orders."""
+RECEIVED = "received_quantity"
+_PURCHASE_STATUSES = {
+    **dict.fromkeys(words_for("purchase_open", "status_open").keys, "waiting"),
+    **dict.fromkeys(words_for("purchase_received", "status_completed").keys, "received"),
+    **dict.fromkeys(words_for("status_cancelled").keys, "cancel"),
+}
+_OF_PURCHASE = ("reference", "supplier", "location", "due")
 _NOT_TRACKED = Message("whose stock is not tracked")
 _SKIPPED = Message("whose direction is skipped")
 _QUANTITY = Message("the quantity")
@@ -77,6 +84,10 @@ class Corrections:
         """The directions of the lines whose positive quantities were made negative."""
         self._product_name = ""
         self._order_locations: dict[str, Any] = {}
+        self._is_purchase = RECEIVED in wanted.allowed
+        self._purchase_number = ""
+        self._first_rows: dict[str, dict[str, Any]] = {}
+        """The values in the first row of each purchase order."""
 
     def complete(self, values: dict[str, Any], layout: Layout) -> None:
         """Apply the layout's `sku_format` and `grouped`. Raises InvalidRequest.
@@ -110,6 +121,22 @@ class Corrections:
                 Message("the first line of this order has no location; enter it in every line")
             )
 
+    def continue_purchase(self, values: dict[str, Any]) -> None:
+        """Give a row the number above it if it has none, and the details of that purchase order."""
+        is_continued = "reference" in self._first_rows.get(self._purchase_number, ())
+        if values.get("reference", "") != "":
+            self._purchase_number = str(values["reference"])
+            is_continued = False
+        first = self._first_rows.setdefault(self._purchase_number, dict(values))
+        for role in _OF_PURCHASE:
+            if role in first and values.get(role, "") == "":
+                values[role] = first[role]
+        if is_continued and "status" not in values and not is_total(str(values.get("sku"))):
+            # The first row's status may be its own or the whole order's, so this raises a question.
+            for label, cell in first.get("status", {}).items():
+                if _PURCHASE_STATUSES.get(status_key(str(cell))) != "waiting":
+                    values["status"] = {label: EMPTY}
+
     # --- columns that modify the quantity -------------------------------------------------------
 
     def modify(self, values: dict[str, Any], layout: Layout) -> str:
@@ -135,6 +162,8 @@ class Corrections:
             return ""
         if not is_blank(modifiers.get("pack_size")):
             quantity = _in_pieces(quantity, modifiers["pack_size"])
+            if not is_blank(values.get(RECEIVED)):
+                values[RECEIVED] = _in_pieces(values[RECEIVED], modifiers["pack_size"])
         values[self._amount] = quantity
         if self._subject == "changes" and "sku" in values and whole_of(quantity) != 0:
             return self._apply_direction(values, modifiers.get("direction"))
@@ -172,6 +201,10 @@ class Corrections:
         if "out" in meanings and not is_signed:
             values[self._amount] = negated(values[self._amount])
             self._negating_words.add(_word(direction_cell))
+        if "cancel" in meanings:  # Only the statuses of a purchase order have these meanings.
+            values.update({self._amount: 0, RECEIVED: 0})
+        elif "received" in meanings:
+            values[RECEIVED] = values[self._amount]
         return _SKIPPED if "skip" in meanings else ""
 
     def _direction(self, cell: object, *, is_signed: bool) -> str | None:
@@ -198,6 +231,8 @@ class Corrections:
         default = None
         if is_blank(cell):
             default = "in"
+        elif self._is_purchase:
+            default = general_answer or _PURCHASE_STATUSES.get(status_key(word))
         elif flag_of(cell) is None and general_answer in ("in", "skip"):
             default = general_answer
         return self._meaning("status", f"{label}: {word}", default)
@@ -228,6 +263,8 @@ class Corrections:
         """Return `in`, `out` or `skip` for a word, or record it as unknown and return None."""
         word = _word(cell)
         meaning = self._given.get(word.casefold(), default)
+        if meaning == "cancel" and self._is_purchase:
+            return meaning
         if meaning is not None:
             return _AS_DIRECTION.get(meaning, meaning)
         if len(self._unknown) < _WORDS_MAX:
@@ -262,7 +299,14 @@ class Corrections:
 
     def _ask_about_word(self, word: str, label: str) -> Question:
         """Return the question about an unknown direction, status or tracking flag."""
-        if self._subject == "changes":
+        if self._is_purchase:
+            text = Message("the status {word!r:.60} is unclear", word=word)
+            answers = [
+                answer(Message("expect these goods"), statuses={word: "waiting"}),
+                answer(Message("treat them as received"), statuses={word: "received"}),
+                answer(Message("treat them as cancelled"), statuses={word: "cancel"}),
+            ]
+        elif self._subject == "changes":
             text = Message(
                 "cannot tell whether {word!r:.60} in column {label!r:.60} adds to the stock or "
                 "takes from it",

@@ -1,8 +1,9 @@
 """Give each row its span and its time, from the file's dates and the options."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from datetime import datetime, tzinfo
+from itertools import chain
 
 from msgspec.structs import replace
 
@@ -13,6 +14,7 @@ from distinv.api.arguments import time_us_of
 from distinv.api.history.names import COUNT
 from distinv.errors import InvalidRequest
 from distinv.files.formats.cell_formats import is_blank, is_total
+from distinv.files.formats.date_spellings import MONTH_FIRST, read_time, spelling_of, tidied
 from distinv.files.questions import asking
 from distinv.files.reading.rows.columns import positions_of
 from distinv.files.reading.rows.date_choices import USE, Choice, answers_for, check_times
@@ -122,14 +124,32 @@ def _reading_for(table: Table) -> Reading | None:
 def _settled(table: Table, column: TimeColumn, choice: Choice) -> Choice:
     """Fit a choice to the way this file writes its dates. Ask if that leaves them ambiguous."""
     spelling = WrittenTimes(cells_of(table, column)).spelling()
-    orders = [choice.order] if choice.order in spelling.orders else spelling.orders
+    return _with_order(choice, column.label, spelling.orders)
+
+
+def are_due_month_first(table: Table, days: Collection[str]) -> bool:
+    """Return whether the due dates of purchase orders begin with the month. Raises AnswerNeeded."""
+    label = table.heading_for("due") or "due"
+    choice = Choice.of(table.times.get(label, USE))
+    orders = spelling_of(filter(_depends_on_order, sorted(days))).orders
+    if len(orders) > 1 and choice.order is None:  # The order date may show it.
+        cells = (tidied(cell) for each in time_columns(table) for _, cell in cells_of(table, each))
+        orders = spelling_of(filter(_depends_on_order, chain(days, cells))).orders
+    return _with_order(choice, label, orders).order == MONTH_FIRST
+
+
+def _depends_on_order(day: str) -> bool:
+    return read_time(day) != read_time(day, month_first=True)
+
+
+def _with_order(choice: Choice, label: str, possible: Sequence[str | None]) -> Choice:
+    orders = [choice.order] if choice.order in possible else possible
     if len(orders) == 1:
         return Choice(choice.use, orders[0])
     text = Message(
-        "the dates in column {label!r:.60} may start with the day or with the month",
-        label=column.label,
+        "the dates in column {label!r:.60} may start with the day or with the month", label=label
     )
-    raise asking(Question("time", column.label, text, tuple(answers_for(column.label, orders))))
+    raise asking(Question("time", label, text, tuple(answers_for(label, orders))))
 
 
 def _with_times(table: Table, reading: Reading) -> Iterator[Row]:

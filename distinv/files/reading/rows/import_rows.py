@@ -20,10 +20,9 @@ from distinv.api.arguments import all_happened, time_us_of, with_defaults
 from distinv.api.history.names import LISTED_SHORTFALL
 from distinv.errors import InvalidQuantity, InvalidRequest
 from distinv.files.formats.cell_formats import exact, is_blank
-from distinv.files.formats.export_columns import COLUMNS, DETAIL_COLUMNS
-from distinv.files.formats.marked_cells import DETAILS
 from distinv.files.questions import UnclearQuantity, answer
 from distinv.files.reading.rows.columns import Wanted
+from distinv.files.reading.rows.roles import ROLES
 from distinv.files.reading.rows.row_reader import Row
 from distinv.files.role_names import role_name
 from distinv.files.words import flag_of
@@ -45,11 +44,10 @@ _encode = msgspec.msgpack.Encoder().encode
 _WHOLE = re.compile(r"[+-]?[0-9]{1,19}")
 _SHORTENED = re.compile(r"[0-9][.,][0-9]+E\+[0-9]+")
 _SURROGATE = re.compile(r"[\ud800-\udfff]")
-_ABOUT = ("reason", "reference", "note")
 _NO_QUANTITY = Message("without a quantity")
 _ZERO_QUANTITY = Message("with a quantity of 0")
-_METADATA = frozenset((*_ABOUT, "occurred_at"))
-_OF_RECORD = frozenset(("against", "supplier", "due"))
+_METADATA = frozenset(("reason", "reference", "note", "occurred_at"))
+_OF_RECORD = frozenset(("against", "supplier", "due", "column"))
 
 
 class ImportRow(ArrayStruct, frozen=True, gc=False):
@@ -71,7 +69,7 @@ class ImportRow(ArrayStruct, frozen=True, gc=False):
     status: int = 0
     """For an order, the number by which `OrderStatuses` knows the line's statuses."""
     column: str | None = None
-    """For an order, the quantity's column if that is not `quantity`."""
+    """For an order or a purchase order, the quantity's column if that is not `quantity`."""
     sale: str | None = None
     """For a return, the reference of its sale if the file states it."""
     day: str = ""
@@ -472,8 +470,8 @@ class FileKind:
         if self.name == "items":
             return _read_item(row)
         values = row.values
-        column = self.wanted.amount
-        cell = values.get(column)
+        cell = values.get(self.wanted.amount)
+        column = values.get("column", self.wanted.amount)
         # Most quantities are a few digits, which need no pattern.
         is_simple = type(cell) is str and cell.isdecimal() and cell.isascii() and len(cell) < 19
         if not is_simple and is_blank(cell):
@@ -486,7 +484,7 @@ class FileKind:
                 )
             raise NothingToDo(_NO_QUANTITY)
         sku = _sku(row)
-        amount = int(values[column]) if is_simple else amount_of(cell, column)
+        amount = int(str(cell)) if is_simple else amount_of(cell, column)
         location = _text(row, "location") or self.location
         if not location:
             raise LocationMissing
@@ -533,7 +531,8 @@ class FileKind:
             elif not self.allows_negative_stock:
                 raise self.negative_stock_error(quantity)
         elif quantity == 0:
-            raise NothingToDo(_ZERO_QUANTITY)
+            if self.name != "expect":  # There, 0 removes a line.
+                raise NothingToDo(_ZERO_QUANTITY)
         elif self.name == "adjust":
             rules.check_delta(quantity)
         elif self.name == "receive" and quantity < 0:
@@ -561,26 +560,13 @@ class FileKind:
         return UnclearQuantity.of(Question("negative_stock", "", text, tuple(answers)))
 
 
-_ITEM = tuple([column for column in COLUMNS["items"] + DETAIL_COLUMNS if column != "sku"])
-"""A list of items may have every column of their export."""
-_CHANGE = ("location", "unit", *_ABOUT, "occurred_at")
-_SALE = ("location", "unit", "reason", "note", "occurred_at", "date")
-ORDER_DETAILS = ("status", "cancelled", "returned_quantity", "cancelled_quantity", "sale_reference")
-_CHANGES = Wanted(("sku", "quantity"), _CHANGE, "changes")
-_DELIVERIES = Wanted(("sku", "quantity"), (*_CHANGE, "against"), "changes")
-_PURCHASES = Wanted(
-    ("sku", "quantity"), ("location", "unit", "reference", "supplier", "due"), "changes"
-)
-_ORDERS = Wanted(("reference", "sku", "quantity"), _SALE + ORDER_DETAILS, "orders")
-COUNTED = Wanted(("sku", "on_hand"), ("location", "unit", "occurred_at"), "stock")
-
 FILE_KINDS = (
-    FileKind("items", "catalogue", Wanted(("sku",), _ITEM, "stock"), _items),
-    FileKind("receive", "receive", _DELIVERIES, _deliveries),
-    FileKind("expect", "receive", _PURCHASES, lambda rows, common: []),  # It has no batches.
-    FileKind("adjust", "count", _CHANGES, partial(_merged, commands.Adjust)),
-    FileKind("set", "count", Wanted(("sku", "on_hand"), (*_CHANGE, *DETAILS), "stock"), _levels),
-    FileKind("orders", "sell", _ORDERS, partial(_merged, _purchase)),
+    FileKind("items", "catalogue", ROLES["items"], _items),
+    FileKind("receive", "receive", ROLES["receive"], _deliveries),
+    FileKind("expect", "receive", ROLES["expect"], lambda rows, common: []),  # It has no batches.
+    FileKind("adjust", "count", ROLES["adjust"], partial(_merged, commands.Adjust)),
+    FileKind("set", "count", ROLES["set"], _levels),
+    FileKind("orders", "sell", ROLES["orders"], partial(_merged, _purchase)),
 )
 
 
@@ -594,7 +580,7 @@ def kind_of(name: str, count: Count | None) -> FileKind:
         )
     if count is not None:
         ops = partial(_counted, count.id)
-        return FileKind("count", "count", COUNTED, ops, count.id, count.location)
+        return FileKind("count", "count", ROLES["count"], ops, count.id, count.location)
     for kind in FILE_KINDS:
         if kind.name == name:
             return kind

@@ -125,6 +125,8 @@ def _recognize_export(table: Table, heading_row: CellRow, content: Content) -> N
         return
     table.is_export = is_exported(table.headings, is_workbook=content.is_workbook)
     common_elsewhere = {"date"} if table.kind == "orders" else {"lot", "status"}
+    if table.kind == "set":
+        common_elsewhere.add("supplier")
     own_headings = set(table.wanted.all) - common_elsewhere
     table.is_literal = table.is_export or set(table.headings) <= own_headings
     if table.is_literal and not content.is_workbook:

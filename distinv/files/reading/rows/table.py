@@ -15,7 +15,7 @@ from distinv.files.formats.export_columns import is_exported
 from distinv.files.formats.marked_cells import settle
 from distinv.files.questions import answer, asking
 from distinv.files.reading.rows.columns import Columns, Wanted, ignore, labels_of, numbered_labels
-from distinv.files.reading.rows.corrections import Corrections, is_negative
+from distinv.files.reading.rows.corrections import RECEIVED, Corrections, is_negative
 from distinv.files.reading.rows.dates import Dates
 from distinv.files.reading.rows.options import with_answers, with_origins
 from distinv.files.reading.rows.row_reader import Row, RowReader
@@ -131,6 +131,8 @@ class Table:
         if not layout.stock_figures or layout.is_guess("stock_figures"):
             layout = evolve(layout, stock_figures="for-sale" if known_for_sale(layout) else None)
         layout = evolve(layout, stock_figures=self.options.stock_figures or layout.stock_figures)
+        if self.kind == "expect":
+            layout = evolve(layout, unlisted_items=tuple(self.options.unlisted_items or ()))
         if self.options.against == ANY_RECORD:
             layout = evolve(layout, against=ANY_RECORD)
         if self.number_format.prices_mislead:  # They must not cast doubt on later files.
@@ -217,6 +219,8 @@ class Table:
                 if is_filled_in or reader.has_modifiers:
                     row = _modify(row, values, corrections, reader.layout)
                 yield Row(row.line, values, row.problem, row.skip)
+                if RECEIVED in values and _has_received_units(row):
+                    yield Row(row.line, values | {"quantity": values[RECEIVED], "column": RECEIVED})
             self._watch(row, parts, reader, cells)
         if row is None:
             self.notes.append(Message("the file has no rows"))
@@ -253,6 +257,8 @@ class Table:
         layout = reader.layout
         values = reader.values(cells)
         self._tidy(values, reader, cells)
+        if layout.kind == "expect":
+            corrections.continue_purchase(values)
         problem = self._problem_in(values, reader)
         skip = None
         try:
@@ -520,6 +526,12 @@ def _modify(row: Row, values: dict[str, Any], corrections: Corrections, layout: 
     except InvalidRequest as error:
         return Row(row.line, row.values, problem=text_of(error))
     return Row(row.line, row.values, skip=skip)
+
+
+def _has_received_units(row: Row) -> bool:
+    """Return whether a purchase order's line needs a second row, for the units that have come."""
+    has_both = not is_blank(row.values.get("quantity")) and not is_blank(row.values.get(RECEIVED))
+    return has_both and not row.problem and not row.skip
 
 
 def _essential_cells(columns: Columns) -> dict[int, str]:

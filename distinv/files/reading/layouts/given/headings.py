@@ -17,6 +17,7 @@ from distinv.files.reading.layouts.topics import mentions, names_price, subject_
 from distinv.files.reading.rows.columns import ADDED_HEADINGS, Columns, labels_of, positions_of
 from distinv.files.reading.rows.known_headings import GROUPS, matches
 from distinv.files.reading.rows.opening import HEADING_ROWS, check_one_sheet, headings_in
+from distinv.files.reading.rows.roles import REORDER_TERMS
 from distinv.files.reading.rows.table import Table
 from distinv.files.words import heading_of
 from distinv.layout import IGNORE
@@ -159,6 +160,8 @@ def may_add(label: str, table: Table) -> bool:
     if system_of(table.headings) and _guess_would_read(label, table):
         return False
     roles = {*table.wanted.all, "quantity", "on_hand"}.difference(DESCRIPTIVE_ROLES)
+    if table.kind == "set":  # A nightly list must not stop for details of its new items.
+        roles -= {"supplier", *REORDER_TERMS}
     if heading_of(label) in map(heading_of, roles):
         return False
     if any(matches(role, label) for role in roles if role in GROUPS):
