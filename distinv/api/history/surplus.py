@@ -101,6 +101,8 @@ def _time_of_booked_surplus(
     found_at = None
     counted_at = latest_at
     for entry in entries:
+        if entry.kind == "already_counted" and entry.occurred_at and entry.occurred_at < since:
+            continue  # An older count may have included these goods, so they explain nothing.
         # An `already_counted` entry only changes the variance of an earlier count.
         if is_count(entry) and entry.kind != "already_counted":
             counted_at = entry.counted_at or entry.at

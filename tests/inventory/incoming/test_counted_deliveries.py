@@ -62,6 +62,15 @@ def test_reversed_arrival_is_dated_before_its_count_again(shop, counted):
     assert on_hand(shop)["hamburg"] == 12
 
 
+def test_goods_of_an_older_count_do_not_explain_a_surplus(shop):
+    earlier = shop.receive({"MUG": 1}, location="hamburg").at
+    count(shop, 21)
+    send_truck(shop)
+    count(shop, 33)
+    shop.receive({"MUG": 20}, location="hamburg", occurred_at=earlier, happened=True)
+    assert answers_to(shop.receive, TRUCKLOAD, against="truck")
+
+
 def test_kit_is_asked_about_by_its_parts(shop, counted):
     shop.put_item("SET", components={"MUG": 6})
     assert answers_to(shop.receive, {"SET": 2}, against="truck")
