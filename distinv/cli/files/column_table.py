@@ -46,6 +46,15 @@ ROLE_MEANINGS = {
     "variant": "appended to the item's code",
     "ignore": "not read",
 }
+OTHER_USES = {
+    "time": "dates the lines",
+    "item": "finds the item",
+    "shipping": "shows what is shipped",
+    "filter": "decides which lines count",
+    "decimal_mark": "shows the decimal mark",
+    "origin": "describes an export or earlier import",
+}
+"""The uses that a column can have without a role."""
 _SETTINGS = (
     ("location=NAME", "book lines without a location there"),
     ("scans=yes", "count each line as one unit"),
@@ -82,8 +91,13 @@ class ColumnTable:
         layout = self._review.layout
         return layout.location if layout else None
 
+    @property
+    def _uses(self) -> dict[str, str]:
+        review = self._review
+        return {label: review.uses.get(label, role) for label, role in review.columns.items()}
+
     def show_changes(self) -> None:
-        roles = self._review.columns
+        roles = self._uses
         if roles and roles.keys() != self._shown_roles.keys():
             self._show_table()
         else:
@@ -101,9 +115,11 @@ class ColumnTable:
             headings = "these" if review.match.is_exact else "similar"
             say(f"The roles are those that were confirmed for {headings} headings.")
         rows = []
-        for number, (label, role) in enumerate(review.columns.items(), 1):
+        for number, (label, role) in enumerate(self._uses.items(), 1):
             samples = " | ".join(review.samples.get(label, ()))
-            rows.append((number, label, samples, _explained(role), label in review.guesses))
+            # Until a preview is possible, a column without a role may still have another use.
+            use = "ignore (no role)" if role == "ignore" and not review.uses else _explained(role)
+            rows.append((number, label, samples, use, label in review.guesses))
         print_table(("#", "column", "sample values", "role", "guessed"), rows)
         unused_roles = [role for role in review.roles if role not in review.columns.values()]
         say(f"other roles (? explains them): {', '.join(unused_roles)}")
@@ -131,4 +147,4 @@ def _meaning(role: str) -> str:
 
 
 def _explained(role: str) -> str:
-    return f"{role} ({_meaning(role)})"
+    return OTHER_USES.get(role) or f"{role} ({_meaning(role)})"

@@ -99,6 +99,7 @@ class Dialog:
             self._attempt = _Attempt(None, problem=str(error))
         else:
             self._review.show_roles_of(report.layout)
+            self._review.uses = report.column_uses
             self._attempt = _Attempt(report, report.questions, doubts=report.doubts)
 
     def _needs_answer(self) -> bool:

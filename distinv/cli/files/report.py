@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
+from distinv.cli.files.column_table import OTHER_USES
 from distinv.cli.inventory.amounts import amount_of
 from distinv.cli.output import Amount, print_table, say
 
@@ -60,6 +61,9 @@ def show_details(report: ImportReport) -> None:
         say(f"note: {note}")
     if report.dry_run:
         _show_mapped_columns(report)
+    for heading, use in report.column_uses.items():
+        if use in OTHER_USES:
+            say(f"column {heading!r} {OTHER_USES[use]}")
     if report.unused_columns:
         say(f"unused columns: {some_names(report.unused_columns)}")
     # After an error, the import may have stopped before it created these.

@@ -199,6 +199,8 @@ class NumberFormat:
         """The layout's mark. A file that contradicts it makes `1,250` ambiguous again."""
         self.needs_own_mark = False
         """Whether `expected` is too uncertain to settle `1,250` in a file that shows no mark."""
+        self.rests_on_prices = False
+        """Whether only the prices have shown how to read a quantity."""
         self._quantity_marks: set[str] = set()
         self._price_marks: set[str] = set()
 
@@ -284,6 +286,7 @@ class NumberFormat:
             return "." if "." in body else ","
         if not self.decimal:
             raise _ask_for_decimal(text, body)
+        self.rests_on_prices = bool(self._price_marks) and not self._quantity_marks
         return self.decimal
 
 

@@ -27,7 +27,7 @@ SELLABLE_COLUMN = "location_sellable"
 """The next column of a levels export, if any level is at an unsellable location."""
 TIME_COLUMN = "exported_at"
 """The last column of a levels export: a time at which the inventory had these figures."""
-_ADDED_COLUMNS = (SHORTFALL_COLUMN, SELLABLE_COLUMN, TIME_COLUMN)
+ADDED_COLUMNS = (SHORTFALL_COLUMN, SELLABLE_COLUMN, TIME_COLUMN)
 
 
 def is_exported(headings: Sequence[str], *, is_workbook: bool) -> bool:
@@ -41,11 +41,11 @@ def is_exported(headings: Sequence[str], *, is_workbook: bool) -> bool:
 
 def is_added_by_export(label: str, headings: Sequence[str]) -> bool:
     """Return whether a column follows an export's figures, and so needs no question."""
-    if label not in _ADDED_COLUMNS or label not in headings:
+    if label not in ADDED_COLUMNS or label not in headings:
         return False
     before = _without_added(headings[: headings.index(label)])
     return before in (COLUMNS["levels"], SPREADSHEET_COLUMNS)
 
 
 def _without_added(headings: Sequence[str]) -> tuple[str, ...]:
-    return tuple([each for each in headings if each not in _ADDED_COLUMNS])
+    return tuple([each for each in headings if each not in ADDED_COLUMNS])

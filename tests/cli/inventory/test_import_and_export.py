@@ -59,6 +59,15 @@ def test_import_dry_run_shows_quantities_in_their_unit(shop: CommandLine, write:
 
 
 @pytest.mark.slow
+def test_import_tells_used_columns_from_unused_ones(shop: CommandLine, write: Write) -> None:
+    stocked(shop, "imp-dated")
+    file = write("note.csv", "sku,quantity,Received on,Price", "imp-dated,7,2026-01-05,1.20")
+    lines = shop("import", file, "--kind", "receive", "--dry-run").out.splitlines()
+    assert "column 'Received on' dates the lines" in lines
+    assert "unused columns: Price" in lines
+
+
+@pytest.mark.slow
 def test_import_dry_run_shows_what_would_change(shop: CommandLine, write: Write) -> None:
     stocked(shop, "imp-4")
     stocked(shop, "imp-unlisted")

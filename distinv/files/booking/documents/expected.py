@@ -43,9 +43,9 @@ from distinv.model import MAIN, NO_RECORD, Incoming, Question, datetime_of
 
 _ENTERED = Message("whose goods were already entered")
 _WITHOUT_RECORD = Message("book them without an order or shipment")
-_INCOMING = "incoming"
+INCOMING = "incoming"
 """The kind of the questions about one record."""
-_RECEIVED = "received:"
+RECEIVED = "received:"
 """The start of a note's key in `documents`. Its plain number answers about earlier imports."""
 
 
@@ -244,7 +244,7 @@ class ExpectedGoods:
         by_number: defaultdict[str, list[ImportRow]] = defaultdict(list)
         for note, own_rows in notes.items():
             is_unsent = any(row.line in self._unsent_lines for row in own_rows)
-            is_answered = _RECEIVED + note.number in self._answers
+            is_answered = RECEIVED + note.number in self._answers
             if self._has_own_number(note) and (is_unsent or is_answered):
                 by_number[note.number] += [row for row in own_rows if row.quantity > 0]
         replaced = {(row.entry.reference, row.entry.sku) for row in self._replaced}
@@ -254,7 +254,7 @@ class ExpectedGoods:
             # An entry at none of the note's locations may stand for any row of its item.
             elsewhere = {sku for sku, _ in levels - set(map(key_of, added))}
             entered = [row for row in added if key_of(row) in levels or row.sku in elsewhere]
-            given = self._answers.get(_RECEIVED + number)
+            given = self._answers.get(RECEIVED + number)
             if given == "skip":
                 self._skip(entered)
             elif given == "book":
@@ -293,7 +293,7 @@ class ExpectedGoods:
             if note in self._matches and not self._tally.is_excluded(own_rows[0].line):
                 self._by_record[self._matches[note]] += own_rows
                 is_answered = self._matches[note] in self._answers
-                is_confirmed = self._answers.get(_RECEIVED + note.number) == "book"
+                is_confirmed = self._answers.get(RECEIVED + note.number) == "book"
                 is_decided = is_answered or is_confirmed or note.number in compared
                 if is_decided and self._has_own_number(note):
                     self._repeating.add(note)
@@ -327,13 +327,13 @@ class ExpectedGoods:
                 continue
             reason, _ = reason_of(refusal)
             number = delivery.operation.about.reference
-            if reason is Reason.NOTE_IS_BOOKED and self._answers.get(_RECEIVED + number) == "skip":
+            if reason is Reason.NOTE_IS_BOOKED and self._answers.get(RECEIVED + number) == "skip":
                 self._skip(delivery.rows)
             elif delivery.rows[0].line not in self._unsent_lines:
                 continue
             elif reason is Reason.NOTE_IS_BOOKED:
                 text = Message("{name!r} was already booked with the same goods", name=number)
-                questions[number] = skip_or_book(_INCOMING, _RECEIVED + number, text)
+                questions[number] = skip_or_book(INCOMING, RECEIVED + number, text)
             elif reason is Reason.COUNTED_SINCE_ARRIVAL:
                 continue  # The question about a recent count follows, also without a record.
             elif not (happened and reason is Reason.PROMISED_AT_DESTINATION):
@@ -405,12 +405,12 @@ class ExpectedGoods:
         if record := await self._history.finished_by_hand(finished, rows):
             name = record.reference
             text = Message("the same goods were already received by hand for {name!r}", name=name)
-            return skip_or_book(_INCOMING, name, text)
+            return skip_or_book(INCOMING, name, text)
         if note.number != UNNUMBERED or any(row.has_location for row in rows):
             return None
         if name := await records.imported_elsewhere(self._backend, rows):
             text = Message("the same goods were already imported for {name!r}", name=name)
-            return skip_or_book(_INCOMING, name, text)
+            return skip_or_book(INCOMING, name, text)
         return None
 
     async def _choose(self, unmatched: _Notes, notes: _Notes) -> None:
@@ -530,8 +530,8 @@ class ExpectedGoods:
         )
         effect = Message("book the rows without a number")
         if name.isdigit() and (other := ignoring(self._table, "reference", text, effect)):
-            return Question(_INCOMING, name, text, answers + other.answers)
-        return Question(_INCOMING, name, text, answers)
+            return Question(INCOMING, name, text, answers + other.answers)
+        return Question(INCOMING, name, text, answers)
 
     def _reject_surplus(self, shipment: Incoming, note: list[ImportRow]) -> None:
         surplus = surplus_of(shipment, note)
@@ -574,10 +574,10 @@ def _number_question(number: str, entered: Sequence[ImportRow]) -> Question:
         count=len(units_of(entered)),
         sku=entered[0].sku,
     )
-    subject = _RECEIVED + number
+    subject = RECEIVED + number
     skip = answer(Message("skip these items, and book any others"), documents={subject: "skip"})
     book = answer(FURTHER_GOODS, documents={subject: "book"})
-    return Question(_INCOMING, subject, text, (skip, book))
+    return Question(INCOMING, subject, text, (skip, book))
 
 
 def _label(record: Incoming) -> Message:

@@ -247,7 +247,11 @@ class Rules:
 
     def _question(self, new: Document, near: Sequence[BookedDocument]) -> Question:
         latest = near[-1].latest
-        about = {"import_id": latest.mark.import_id, "day": f"{latest.entry.at.astimezone():%F}"}
+        about: dict[str, object] = {
+            "import_id": latest.mark.import_id,
+            "day": f"{latest.entry.at.astimezone():%F}",
+        }
+        about["rows"] = [row for _, row in near[-1].rows]  # The page lists them below the text.
         if new.number or new.day:
             text = Message(
                 "the rows of {name!r} resemble those that import {import_id} booked on {day}",

@@ -25,6 +25,7 @@ from distinv.files.booking.history.marks import NO_FILE, DocumentMark, FileMark,
 from distinv.files.booking.history.reimport import StillBooked, id_after_undos, still_booked
 from distinv.files.booking.jobs.first_pass import FirstPass
 from distinv.files.booking.jobs.spool import Spool
+from distinv.files.booking.report.column_uses import column_uses
 from distinv.files.booking.report.rejected_lines import write_rejected
 from distinv.files.booking.report.reporting import (
     can_report,
@@ -50,7 +51,7 @@ from distinv.inventory.protocol.kits import parts_of
 from distinv.inventory.protocol.level_key import LevelKey
 from distinv.inventory.protocol.rejections import Reason, error_of
 from distinv.inventory.protocol.rules import LIMITS
-from distinv.layout import Layout
+from distinv.layout import IGNORE, Layout
 from distinv.model import Count, Incoming, Item, Line, Location, Shortage
 
 ShowProgress = Callable[[int, int], object]
@@ -499,6 +500,9 @@ class Import(ABC):
         # Titles and repeated headings never reach the tally, but the report accounts for them.
         titles = len(self._table.above) + len(self._table.repeated_headings)
         shortfalls = new_shortfalls(self.figures.shortfalls)
+        layout = self._table.used_layout(in_units=self._units.in_units)
+        finds_by_name = self._table.options.missing_skus == "name" or bool(self._names.by_name)
+        uses = column_uses(self._table, layout, finds_by_name=finds_by_name)
         return ImportReport(
             self.import_id,
             self.first_pass.lines + titles,
@@ -510,7 +514,7 @@ class Import(ABC):
             dry_run,
             without_effect=self.tally.count(self.tally.ignored) + titles,
             notes=tuple(dict.fromkeys(self._notes(shortfalls))),
-            unused_columns=self._table.unused,
+            unused_columns=tuple(label for label, use in uses.items() if use == IGNORE),
             new_item_count=len(new),
             new_items=tuple(new[:ERRORS_KEPT]),
             new_locations=(*new_locations, *self.details.new_locations),
@@ -520,7 +524,8 @@ class Import(ABC):
             new_shortfalls=shortfalls,
             scaled_items=self.figures.scaled_items(),
             columns=self._table.meanings,
-            layout=self._table.used_layout(in_units=self._units.in_units),
+            column_uses=uses,
+            layout=layout,
             unconfirmed=tuple(self._table.unconfirmed),
             doubts=tuple(self._table.doubts),
             questions=tuple(self.tally.questions.values()),

@@ -55,16 +55,18 @@ def draft(
     path: str | os.PathLike[str],
     kind: str,
     locations: Sequence[str],
+    *,
+    is_lenient: bool = True,
     **reading: Any,
 ) -> LayoutDraft:
-    """Suggest a layout. `reading` holds `ImportOptions`.
+    """Suggest a layout. `reading` holds `ImportOptions`. Only a lenient one may lack columns.
 
     Raises InvalidRequest for an unreadable file, and AnswerNeeded if roles cannot settle a doubt.
     """
     wanted = _wanted_by(kind)
     options = ImportOptions(**reading)
     check_options(options)
-    table = open_table(Path(path), wanted, kind, options, locations, is_draft=True)
+    table = open_table(Path(path), wanted, kind, options, locations, is_draft=is_lenient)
     _read_rows(table)
     layout = table.used_layout(in_units=options.in_units)
     roles = dict(layout.columns)
@@ -131,7 +133,7 @@ def _wanted_by(kind: str) -> Wanted:
     return ROLES[kind] if kind == "count" else kind_of(kind, None).wanted
 
 
-def _read_rows(table: Table) -> None:
+def _read_rows(table: GuessedTable) -> None:
     """Read all rows, which adds JSON keys and the words of statuses to the table's layout.
 
     The preview will raise the rows' questions again. Only one about the encoding is raised here,
@@ -144,7 +146,7 @@ def _read_rows(table: Table) -> None:
         for _ in table.rows():
             pass
     except AnswerNeeded as error:
-        if error.questions[0].kind == "encoding":
+        if error.questions[0].kind == "encoding" or not table.is_draft:
             raise
 
 

@@ -49,6 +49,7 @@ class RowNames:
             if keys[position] in naming.variant or "".join(words_in(heading)) in naming.variant
         ]
         self._variants = sorted(variants, key=lambda position: _NUMBER.findall(keys[position]))
+        self.positions = *self._title, *self._product, *variants
         self._titles: dict[str, str] = {}
         """The title of each product. An export may state it only for the first variant."""
 

@@ -33,6 +33,14 @@ def cells_of(table: Table, column: TimeColumn) -> Iterator[tuple[int, str]]:
     return zip(lines, cells, strict=True)
 
 
+def note_use(table: Table, column: TimeColumn) -> None:
+    """Record for the report that bookings depend on a column of dates, and on its times of day."""
+    if not column.title_time:
+        table.other_uses[column.label] = "time"
+    if (place := column.clock_place) is not None:
+        table.other_uses[table.columns.label(place) if isinstance(place, int) else place] = "time"
+
+
 def names_departure(heading: str) -> bool:
     return words_for("time_of_departure").matches(heading.partition("(")[0])
 

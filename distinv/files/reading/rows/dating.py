@@ -18,7 +18,13 @@ from distinv.files.formats.date_spellings import MONTH_FIRST, read_time, spellin
 from distinv.files.questions import asking
 from distinv.files.reading.rows.columns import positions_of
 from distinv.files.reading.rows.date_choices import USE, Choice, answers_for, check_times
-from distinv.files.reading.rows.date_columns import TITLE, cells_of, time_columns, title_column
+from distinv.files.reading.rows.date_columns import (
+    TITLE,
+    cells_of,
+    note_use,
+    time_columns,
+    title_column,
+)
 from distinv.files.reading.rows.date_headings import is_departure, meaning_of, open_columns
 from distinv.files.reading.rows.date_readings import DateMeaning, Reading, TimeColumn
 from distinv.files.reading.rows.line_times import LineTimes, WrittenTimes
@@ -94,6 +100,7 @@ def dated_rows(table: Table) -> Iterator[Row]:
     table.dates.reading = reading
     if reading is None:
         return _completed(table, table.rows())
+    note_use(table, reading.column)
     if table.wanted.subject == "stock":
         return _completed(table, _at_earliest_shelves(table, reading))
     return _completed(table, _with_times(table, reading))

@@ -74,6 +74,8 @@ class Table:
     """The existing locations whose stock cannot be sold."""
     unused: tuple[str, ...] = ()
     """Headings of the columns that the import ignores."""
+    other_uses: dict[str, str] = field(factory=dict)
+    """The use of each column that a step has read, whatever its role. See `column_uses`."""
     _outer: dict[str, str] = field(factory=dict)
     """The role of each key around a JSON list. It is empty for a key that must be asked about."""
     _has_locations: bool | None = None

@@ -35,13 +35,15 @@ def combined(earlier: Mapping[str, Any], later: Mapping[str, Any]) -> dict[str, 
     return Answer("", later).added_to(earlier)
 
 
-def draft_of(file: Path, locations: Sequence[str], options: Mapping[str, Any]) -> LayoutDraft:
+def draft_of(
+    file: Path, locations: Sequence[str], options: Mapping[str, Any], *, is_lenient: bool = True
+) -> LayoutDraft:
     """Suggest a layout, given arguments of `import_file`. Raises InvalidRequest."""
     from distinv.files.reading.layouts.draft import draft  # Slow to load, and often not needed.
 
     reading = {name: options[name] for name in fields_dict(ImportOptions) if name in options}
     reading["guess"] = True
-    return draft(file, options["kind"], locations, **reading)
+    return draft(file, options["kind"], locations, is_lenient=is_lenient, **reading)
 
 
 def confirmed(report: ImportReport) -> ImportReport:
@@ -81,6 +83,8 @@ class LayoutReview:
         self.match: Match | None = None
         self.columns: dict[str, str] = {}
         """The role of each column, in an order that stays the same while the person edits."""
+        self.uses: Mapping[str, str] = {}
+        """The `column_uses` of the latest preview. A question leaves them unknown."""
         self.guesses: set[str] = set()
         self.is_built_in = False
         """Whether every heading is known, and the person has changed no role."""
@@ -116,6 +120,7 @@ class LayoutReview:
 
     def open(self, file: Path, locations: Sequence[str]) -> None:
         """Bring the layout up to date with the choices. Raises InvalidRequest or AnswerNeeded."""
+        self.uses = {}
         is_first = self.layout is None
         if is_first:
             self.find_saved(file, locations)
@@ -131,6 +136,9 @@ class LayoutReview:
         self._needs_layout = bool(self._layout_choices or proposes_location or has_numbered_roles)
         if self._needs_layout:
             self._ask_open_questions(draft)
+            if not (draft.is_complete or has_numbered_roles or self._layout_choices.get("scans")):
+                # An import would reject the incomplete layout, so ask for the missing column here.
+                draft_of(file, locations, self.options, is_lenient=False)
 
     def _ask_open_questions(self, draft: LayoutDraft) -> None:
         """Raise the questions about headings, which an import by a layout takes as answered."""

@@ -31,7 +31,7 @@ from distinv.web.page.uploads.upload_store import UploadedFile
 
 RIGHTS = {kind.name: kind.right for kind in FILE_KINDS}
 _HEADER = ("reference", "arrived_at", "happened")
-_OMITTED_IF_EMPTY = (*_HEADER, "scans")
+_OMITTED_IF_EMPTY = (*_HEADER, "scans", "shelf")
 _SECONDS_DIGITS = 10
 
 
@@ -55,6 +55,8 @@ def shown_fields(visit: Visit, upload: UploadedFile) -> dict[str, str]:
         fields["reference"] = upload.reference
     if upload.has_movements and queued.can_report(visit):
         fields["happened"] = "yes" if upload.has_happened else ""
+    if upload.is_usually_for_sale or upload.is_counted_on_shelf:
+        fields["shelf"] = "yes" if upload.is_counted_on_shelf else ""
     fields |= OrderTicks(upload.questions).fields()
     for number, question in enumerate(upload.questions):
         fields[f"answer-{number}"] = ""
@@ -100,6 +102,8 @@ async def take_changes(visit: Visit, upload: UploadedFile, changed: Collection[s
         # The columns come first, because an answer can replace the headings that they refer to.
         _take_layout(visit, upload, changed)
         await _take_answers(visit, upload, changed)
+        if "shelf" in changed:
+            upload.is_counted_on_shelf = bool(visit.form.get("shelf"))
     if action_of(visit.form) == "further":
         upload.is_further_goods = True
     _take_header(visit, upload, changed)

@@ -33,18 +33,19 @@ from distinv.files.questions import asking
 from distinv.files.reading.layouts.doubts import UNUSED_NAMES
 from distinv.files.reading.rows.import_rows import LocationMissing
 from distinv.files.reading.rows.spans import ASK
-from distinv.files.reading.saved.review import confirmed, draft_of
+from distinv.files.reading.saved.review import LayoutReview, confirmed, draft_of
 from distinv.import_options import ImportOptions
 from distinv.import_report import ImportReport
 from distinv.inventory.protocol.outcomes import Accepted
-from distinv.layout import IGNORE
+from distinv.layout import IGNORE, Layout
 from distinv.model import MAIN, TRANSIT, datetime_of
 from distinv.web.page.frame.language import FormError
 from distinv.web.page.frame.spreadsheets import separator_of
 from distinv.web.page.frame.visit import Visit
 from distinv.web.page.goods import queued
 from distinv.web.page.uploads import imports, upload_form, upload_layouts
-from distinv.web.page.uploads.upload_store import UploadedFile
+from distinv.web.page.uploads.earlier_goods import earlier_goods
+from distinv.web.page.uploads.upload_store import QUESTIONS_SHOWN, UploadedFile
 from distinv.web.temporary import StoredFile, temporary_path
 
 
@@ -53,6 +54,7 @@ async def preview(visit: Visit, upload: UploadedFile) -> None:
     upload.report = None
     upload.rejected = None
     upload.questions = ()
+    upload.earlier_goods = {}
     upload.problem = ""
     upload.was_booked_before = False
     layout = upload.review.layout
@@ -88,6 +90,9 @@ async def preview(visit: Visit, upload: UploadedFile) -> None:
             upload.was_booked_before = is_repeated or _changed_orders(report) > 0
         upload.report = report
         upload.questions = (*report.questions, *report.doubts)
+    for number, question in enumerate(upload.questions[:QUESTIONS_SHOWN]):
+        if goods := await earlier_goods(backend_of(visit.client), question):
+            upload.earlier_goods[number] = goods
 
 
 async def _preview_with_likely_names(visit: Visit, upload: UploadedFile) -> ImportReport:
@@ -266,10 +271,22 @@ def _save_layout(upload: UploadedFile, report: ImportReport) -> None:
     if upload.is_location_preset:  # The next such file may be for another branch.
         earlier = upload.review.match
         layout = evolve(layout, location=earlier.layout.location if earlier else None)
+    if upload.is_counted_on_shelf:  # The next such file may be an unedited export again.
+        layout = _with_usual_figures(layout, upload.review)
     try:
         upload.layout_change = upload_layouts.save(layout, upload.review.path)
     except StorageError, OSError:
         upload.is_layout_lost = True
+
+
+def _with_usual_figures(layout: Layout, review: LayoutReview) -> Layout:
+    """Return the layout with an earlier answer about its figures, or else let them be detected."""
+    assert review.layout is not None
+    answered = review.options.get("stock_figures") or review.layout.decisions().get("stock_figures")
+    if answered:
+        return evolve(layout, stock_figures=answered)
+    decided = tuple(entry for entry in layout.decided if entry != "stock_figures")
+    return evolve(layout, stock_figures=None, decided=decided)
 
 
 async def undo(
@@ -348,6 +365,7 @@ async def _import(
         )
         report = await import_file(backend_of(visit.client), path, ImportOptions(**options), run)
         upload.review.show_roles_of(report.layout)
+        upload.review.uses = report.column_uses
         upload.rejected = None
         if report.refused and rest.exists():
             upload.rejected = await anyio.to_thread.run_sync(

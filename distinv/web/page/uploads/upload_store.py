@@ -15,11 +15,13 @@ from distinv.files.booking.jobs.importing import MOVEMENT_KINDS
 from distinv.files.booking.stock.for_sale_lists import for_sale_of
 from distinv.files.booking.time_checks import RECOUNT
 from distinv.files.reading.layouts.doubts import ABOUT_ITEMS
+from distinv.files.reading.rows.systems import known_for_sale
 from distinv.files.reading.saved.review import LayoutReview
 from distinv.files.reading.saved.saved_layouts import SavedLayouts
 from distinv.import_options import ANY_RECORD
 from distinv.import_report import ImportReport
 from distinv.model import NO_RECORD, Answer, Question, UndoReport
+from distinv.web.page.uploads.earlier_goods import EarlierGoods
 from distinv.web.page.uploads.upload_layouts import LayoutChange
 from distinv.web.temporary import StoredFile
 
@@ -27,6 +29,7 @@ UPLOADS_MAX = 200
 UPLOADS_PER_VISITOR = 10
 BYTES_MAX = 512 << 20
 """Maximum total size of the stored files."""
+QUESTIONS_SHOWN = 30
 PREVIEW_AGE_S = 3600
 """Time after its last change for which an upload that is not booked yet is kept."""
 BOOKED_AGE_S = 12 * 3600
@@ -83,6 +86,8 @@ class UploadedFile:
         """Number of changes so far. A form acts only on the revision that it showed."""
         self.report: ImportReport | None = None
         self.questions: Sequence[Question] = ()
+        self.earlier_goods: dict[int, EarlierGoods] = {}
+        """The booked goods that the file may repeat, by the number of their question."""
         self.problem = ""
         """The reason why the file cannot be read."""
         self.was_booked_before = False
@@ -110,6 +115,8 @@ class UploadedFile:
         """Whether the layout has `location` for this upload only."""
         self.is_further_goods = False
         """Whether the visitor has said that the same goods have moved a second time."""
+        self.is_counted_on_shelf = False
+        """Whether the visitor has typed counts into an export of what is for sale."""
         self.earlier_location = ""
         """The location of an earlier booking of this file, if another one was chosen."""
         self.displaced_location = ""
@@ -136,6 +143,8 @@ class UploadedFile:
     @property
     def options(self) -> dict[str, Any]:
         arguments = self.review.arguments
+        if self.is_counted_on_shelf:
+            arguments = arguments | {"stock_figures": "shelf"}
         time = self.occurred_at or self.earlier_time
         if time is None or arguments["kind"] == "items":
             return arguments
@@ -165,6 +174,15 @@ class UploadedFile:
         if layout is not None and for_sale_of(layout):
             return False  # Its figures get a reference by which later imports find them.
         return self.review.options["kind"] in ("receive", "expect", "adjust", "set")
+
+    @property
+    def is_usually_for_sale(self) -> bool:
+        """Whether a stock list of this form gets the units of the waiting orders."""
+        layout = self.review.layout
+        if layout is None or layout.kind != "set":
+            return False
+        figures = self.review.options.get("stock_figures") or layout.stock_figures
+        return figures == "for-sale" if figures else known_for_sale(layout) is not None
 
     @property
     def lacks_location(self) -> bool:

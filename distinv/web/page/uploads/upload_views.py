@@ -37,14 +37,18 @@ from distinv.web.page.uploads.multipart import read_form
 from distinv.web.page.uploads.order_ticks import OrderTicks
 from distinv.web.page.uploads.recent_imports import RecentImports
 from distinv.web.page.uploads.upload_layouts import layouts_of
-from distinv.web.page.uploads.upload_store import UPLOADS_PER_VISITOR, UploadedFile, UploadStore
+from distinv.web.page.uploads.upload_store import (
+    QUESTIONS_SHOWN,
+    UPLOADS_PER_VISITOR,
+    UploadedFile,
+    UploadStore,
+)
 from distinv.web.problems import RequestError
 from distinv.web.temporary import StoredFile
 
 OWNER_COOKIE = "distinv-uploads"
 IMPORTS_MAX = 4
 """Maximum number of files that are being received, previewed, booked or undone at the same time."""
-QUESTIONS_SHOWN = 30
 _NAME_CHARS_MAX = 100
 _FIELDS_MAX = COLUMNS_MAX + 2 * QUESTIONS_SHOWN + 20
 

@@ -65,6 +65,8 @@ class Shipping:
         """Only an order with a number can be found again in a later file."""
         signs = {status: sign_of(status) for status in self._statuses.of_file()}
         self._shipped = shipping_dates(table) if self._applies else None
+        if self._shipped is not None:  # Even if its dates are ignored, empty cells mean "not yet".
+            table.other_uses[self._shipped.label] = "shipping"
         self._shipped_words = [each for each, sign in signs.items() if sign is Sign.SHIPPED]
         self._shows_waiting = self._shipped is not None or Sign.UNSHIPPED in signs.values()
         if self._shipped_words and Sign.PAID in signs.values():
@@ -77,13 +79,6 @@ class Shipping:
         """Whether the goods of the file's orders leave some time after they were ordered."""
         self.seen_us = self._export_time_us()
         """The earliest time at which the file can have been exported."""
-
-    @property
-    def date_column(self) -> str | None:
-        """The label of the column whose shipping dates the import uses, whatever its role."""
-        if self._shipped is None or self._shipped.is_ignored:
-            return None
-        return self._shipped.label
 
     def _has_only_order_dates(self) -> bool:
         """Return whether a file of shipped orders is from a web shop, and not from a till."""

@@ -24,7 +24,7 @@ from distinv.files.formats.cell_formats import is_blank, is_total
 from distinv.files.formats.date_spellings import latest_instant_us, tidied
 from distinv.files.reading.layouts.columns import system_of
 from distinv.files.reading.rows.corrections import INHERITED_CHARS
-from distinv.files.reading.rows.date_columns import cells_of, time_columns
+from distinv.files.reading.rows.date_columns import cells_of, note_use, time_columns
 from distinv.files.reading.rows.import_rows import FileKind, ImportRow
 from distinv.files.reading.rows.row_reader import Row
 from distinv.files.reading.rows.table import Table
@@ -134,6 +134,7 @@ class OrderPass(FirstPass):
     def _time_cells(self) -> Iterator[tuple[int, str]]:
         for column in time_columns(self.table):
             if column.label == self.table.heading_for("date") and column.clock_place is not None:
+                note_use(self.table, column)
                 return cells_of(self.table, column)
         return iter(())
 

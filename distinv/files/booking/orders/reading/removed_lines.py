@@ -62,6 +62,7 @@ class RemovedLines:
         if self._rule.needs_shipping_column not in self._headings:
             return {}
         position = self._headings.index(self._rule.needs_shipping_column)
+        self._table.other_uses[self._table.columns.label(position)] = "shipping"
         rows = self._table.cell_rows()
         return {row.line: flag_of(row.cells[position]) for row in rows if position < len(row.cells)}
 

@@ -136,10 +136,8 @@ class OrderImport(Import):
             unnumbered_sales=self.first_pass.is_unnumbered or None,
             unlisted_items=tuple(sorted(self.unlisted.chosen)),
         )
-        unused = [label for label in report.unused_columns if label != self.shipping.date_column]
         return evolve(
             report,
-            unused_columns=tuple(unused),
             statuses=self.statuses.counts(),
             waiting_changes=self.figures.waiting_changes(),
             layout=layout,
