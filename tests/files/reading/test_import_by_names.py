@@ -147,3 +147,108 @@ def test_saved_layout_only_warns_of_ignored_names(shop):
     report = shop.run(UNNAMED.replace("B,", "C,"), "set", layout=layout)
     assert [doubt.kind for doubt in report.doubts] == ["unused_names"]
     assert shop.stock["C"] == 2
+
+
+SHIRTS = "Item name,Size,Color,Stock\nShirt,S,Red,10\nShirt,M,Red,10\nShirt,M,Blue,10\nMug,,,10"
+SMALL, MEDIUM, BLUE = "Shirt - S / Red", "Shirt - M / Red", "Shirt - M / Blue"
+
+
+def load_by_names(shop, text):
+    assert shop.run(text, "set", columns={"Item name": "sku"}, **BY_NAME).errors == ()
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "Item,Size,Color,Qty\nShirt,S,Red,1\nShirt,M,Red,2",
+        "Item,Color,Size,Qty\nSHIRT,red,s,1\nshirt,Red,M,2",
+        "SKU,Product,Size,Color,Qty\nSH,Shirt,S,Red,1\nSH,Shirt,M,Red,2",
+        "SKU,Description,Qty\nSH,Shirt - S / Red,1\nSH,Shirt - M / Red,2",
+    ],
+)
+@pytest.mark.parametrize(
+    ("kind", "small", "medium"),
+    [("receive", 11, 12), ("adjust", 11, 12), ("set", 1, 2), ("count", 1, 2), ("orders", 9, 8)],
+)
+def test_variants_that_share_a_code_each_find_their_item(shop, text, kind, small, medium):
+    load_by_names(shop, SHIRTS)
+    options = {"unnumbered_sales": True} if kind == "orders" else {}
+    if kind == "count":
+        options["count"] = shop.store.open_count()
+    assert shop.run(text, kind, **options).errors == ()
+    if kind == "count":
+        shop.store.apply_count(options["count"])
+    assert shop.stock == {SMALL: small, MEDIUM: medium, BLUE: 10, "Mug": 10}
+    assert not any("new_sku" in item.attributes for item in shop.store.iter_items())
+
+
+def test_purchase_order_finds_each_variant(shop):
+    load_by_names(shop, SHIRTS)
+    text = "PO number,Item,Size,Color,Qty\nPO-1,Shirt,S,Red,1\nPO-1,Shirt,M,Red,2"
+    assert shop.run(text, "expect", columns={"PO number": "reference"}).errors == ()
+    assert [level.incoming for level in shop.store.levels([SMALL, MEDIUM, BLUE])] == [1, 2, 0]
+
+
+def test_names_match_whatever_their_case_and_the_order_of_their_columns(shop):
+    load_by_names(shop, SHIRTS)
+    shop.run("SKU,Name,Color,Size,Qty\n,shirt,BLUE,m,1\n,MUG,,,2", "receive", **BY_NAME)
+    assert shop.stock == {SMALL: 10, MEDIUM: 10, BLUE: 11, "Mug": 12}
+
+
+@pytest.mark.parametrize("line", ["Shirt,XL,Red,1", "Shirt,M,,1", "Shirt,,,1"])
+def test_unknown_variant_is_not_booked_on_another(shop, line):
+    load_by_names(shop, SHIRTS)
+    text = f"Item,Size,Color,Qty\nShirt,S,Red,1\n{line}"
+    assert [error.line for error in shop.run(text, "receive", on_error="skip").errors] == [3]
+    assert shop.stock == {SMALL: 11, MEDIUM: 10, BLUE: 10, "Mug": 10}
+
+
+def test_list_creates_a_further_variant_under_its_full_name(shop):
+    load_by_names(shop, SHIRTS)
+    assert shop.run("Item,Size,Color,Stock\nShirt,XL,Red,3", "set").errors == ()
+    assert shop.store.get_item("Shirt - XL / Red").name == "Shirt - XL / Red"
+
+
+def test_variant_is_not_booked_on_its_plain_product(shop):
+    load_by_names(shop, "Item name,Size,Stock\nTea,,1\nTea,Large,1")
+    text = "Item,Size,Qty\nTea,,1\nTea,Large,2\nTea,Small,4"
+    assert [error.line for error in shop.run(text, "receive", on_error="skip").errors] == [4]
+    assert shop.stock == {"Tea": 2, "Tea - Large": 3}
+
+
+def test_exact_name_wins_and_several_similar_ones_are_rejected(shop):
+    shop.store.put_item("A", name="Cap - S")
+    shop.store.put_item("B", name="CAP - S")
+    report = shop.run("Item,Size,Qty\nCAP,S,1\ncap,s,2", "receive", on_error="skip")
+    assert "several products" in report.errors[0].message
+    assert shop.stock == {"B": 1}
+
+
+def test_two_numeric_sizes_are_never_swapped(shop):
+    load_by_names(shop, "Item name,Option 1,Option 2,Stock\nJeans,34,32,1")
+    assert shop.run("Item,Option 1,Option 2,Qty\nJeans,32,34,1", "receive").errors
+
+
+@pytest.mark.parametrize("heading", ["Item", "SKU"])
+def test_delivery_finds_the_skus_that_the_role_variant_has_made(shop, heading):
+    text = f"{heading},Variant,Stock\nShirt,S,3\nShirt,M,4\nMug,,2"
+    shop.run(text, "set", columns={"Variant": "variant"})
+    assert shop.run(text, "receive", columns={"Stock": "quantity"}).errors == ()
+    assert shop.stock == {"Shirt-S": 6, "Shirt-M": 8, "Mug": 4}
+
+
+def test_sku_wins_over_the_variant_beside_it(shop):
+    shop.run("SKU,Name,Stock\nMUG,Mug - White,0\nMUG-Blue,Mug - Blue,0", "set")
+    shop.run("SKU,Color,Qty\nMUG,Blue,1", "receive")
+    shop.run("Item,Size,Qty\nMUG,350 ml,2", "adjust")
+    assert shop.stock == {"MUG": 3}
+
+
+@pytest.mark.parametrize(
+    "text",
+    ["reference,sku,name,quantity\n8,,Mug,1", "reference,name,sku,quantity\n8,Mug,,1"],
+)
+def test_orders_name_their_goods_under_a_plain_name(shop, text):
+    load_by_names(shop, SHIRTS)
+    assert shop.run(text, "orders", **BY_NAME).errors == ()
+    assert shop.stock["Mug"] == 9

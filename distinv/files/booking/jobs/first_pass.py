@@ -15,7 +15,11 @@ from distinv.files.formats.cells import BACKSLASH_QUOTES
 from distinv.files.questions import answer, asking
 from distinv.files.reading.rows.dating import dated_rows
 from distinv.files.reading.rows.import_rows import FileKind, ImportRow, NothingToDo, key_of
-from distinv.files.reading.rows.missing_skus import ask_about_missing_skus
+from distinv.files.reading.rows.missing_skus import (
+    ask_about_missing_skus,
+    identify_by_name,
+    sku_of_name,
+)
 from distinv.files.reading.rows.row_reader import Lot, Row
 from distinv.files.reading.rows.table import Table
 from distinv.files.reading.rows.virtual_locations import without_virtual_stock
@@ -70,6 +74,8 @@ class FirstPass:
         self.details = ItemDetails(table, tally)
         self.skus: Mapping[str, str] = {}
         """The SKU that stands in for each of some codes in the file."""
+        self.variant_skus: Mapping[tuple[str, str], str] = {}
+        """The same by code and name, for the codes that stand for several items."""
         self.file_names = FileNames()
         self._is_from_shop = table.layout.grouped
         """Whether to expect lines without goods, such as shipping charges or product images."""
@@ -83,15 +89,27 @@ class FirstPass:
                 last_line = row.line
                 if self.lines % PAUSE_ROWS == 0:
                     yield
-            if "row_name" in row.values and "sku" in row.values and not row.skip:
-                self.file_names.note(str(row.values["sku"]), row.values["row_name"])
-            if self.skus and (sku := self.skus.get(str(row.values.get("sku", "")))):
-                row.values["sku"] = sku
+            if "sku" in row.values:
+                self._identify(row)
             self._take(row)
         if self._adds_up:
             self._add_up_levels()
         self._merge_repeated_items()
         self._note_missing_signs()
+
+    def _identify(self, row: Row) -> None:
+        """Note a row's name, and replace its code if an earlier pass has found its item."""
+        values = row.values
+        if "row_name" in values and not row.skip:
+            name = values["row_name"].text
+            if sku := self.variant_skus.get((str(values["sku"]), name)):
+                if sku != sku_of_name(name) or not values["row_name"].variant:
+                    values["sku"] = sku
+                    return
+                identify_by_name(values)
+            self.file_names.note(str(values["sku"]), values["row_name"])
+        if self.skus and (sku := self.skus.get(str(values["sku"]))):
+            values["sku"] = sku
 
     def unspooled_skus(self) -> list[str]:
         """Return the SKUs of the lines that are not spooled, but may affect what is booked."""

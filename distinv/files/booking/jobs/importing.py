@@ -164,6 +164,7 @@ class Import(ABC):
         """The problems of items and locations, even if a rerun disregards them."""
         self._booked = StillBooked()
         """Changes that the undo of an earlier import has left, and that are not repeated."""
+        self._variant_skus: Mapping[tuple[str, str], str] = {}
         # A rerun recognizes a reordered batch in the history, which needs a single cluster.
         self._may_reorder = kind.name == "adjust" and not backend.is_partitioned
 
@@ -203,7 +204,8 @@ class Import(ABC):
         # Replacing a name that several products share would hide that they do.
         for code in await backend.run_blocking(self._names.duplicate_names):
             skus_by_code.pop(code, None)
-        if skus_by_code:
+        self._variant_skus = self._names.by_variant
+        if skus_by_code or self._variant_skus:
             await self._read_again(skus_by_code, locations)
         unseen = [sku for sku in self.first_pass.unspooled_skus() if sku not in self._names.items]
         self._names.kits |= await read_kits(backend, unseen)
@@ -275,6 +277,7 @@ class Import(ABC):
         self.tally = Tally(keeps_problems=self._run.refused_to is not None)
         first_pass = self._first_pass()
         first_pass.skus = skus_by_code
+        first_pass.variant_skus = self._variant_skus
         self.first_pass = first_pass
         self.details = first_pass.details
         self.details.is_partitioned = backend.is_partitioned

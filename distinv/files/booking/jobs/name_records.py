@@ -33,9 +33,8 @@ def records_of(names: Names, skus_by_name: Mapping[str, str]) -> dict[str, NameR
         attributes: dict[str, str | bool] = {KNOWN_BY_NAME: True}
         if code not in named:
             attributes[NEW_SKU] = code
-        elif name := names.file_names.identified.get(code):
-            assert name.shop_id is not None
-            attributes[SHOP_ID] = name.shop_id
+        elif shop_id := names.file_names.first[code].shop_id:
+            attributes[SHOP_ID] = shop_id
         new_name = names.renamed[code][: LIMITS.name_chars] if code in names.renamed else None
         records[skus_by_name.get(code, code)] = NameRecord(attributes, new_name)
     return records

@@ -5,7 +5,9 @@ SKU, and its attributes record the shop's id of the product and the SKU that it 
 """
 
 from collections import Counter
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping, Sequence
+from itertools import permutations
+from typing import NamedTuple
 
 from distinv.files.reading.rows.missing_skus import RowName, sku_of_name
 from distinv.inventory.protocol.outcomes import ItemRow
@@ -17,6 +19,7 @@ NEW_SKU = "new_sku"
 """The attribute with the SKU that a later list has given to such an item."""
 SHOP_ID = "shop_id"
 """The attribute by which a later list finds such an item after its product was renamed."""
+_REORDERED_PARTS_MAX = 4
 
 
 class FileNames:
@@ -27,21 +30,28 @@ class FileNames:
         """The first name of each SKU that the file states."""
         self.products: dict[str, str | None] = {}
         """The product of each SKU that was made from a name."""
-        self.identified: dict[str, RowName] = {}
-        """The first name of each code, if it has a `shop_id`."""
-        self.bare_titles: dict[str, str] = {}
-        """The `bare_title` of each code that has one, spelled as a SKU."""
+        self.first: dict[str, RowName] = {}
+        """The first name of each code."""
+        self.titles: dict[str, None] = {}
+        """The codes that stand beside a variant, and are also the title of their row."""
+        self._further: dict[str, dict[str, RowName]] = {}
         self._of_several_products: set[str] = set()
 
     def note(self, code: str, name: RowName) -> None:
-        if name.product:
-            self.identified.setdefault(code, name)
-        if name.bare_title:
-            self.bare_titles.setdefault(code, sku_of_name(name.bare_title))
+        if self.first.setdefault(code, name).text != name.text:
+            self._further.setdefault(code, {}).setdefault(name.text, name)
+        if code == name.bare_title:
+            self.titles[code] = None
         if not name.replaces_sku:
             self.of_codes.setdefault(code, name.text)
         elif self.products.setdefault(code, name.product) != name.product:
             self._of_several_products.add(code)
+
+    def of(self, code: str) -> list[RowName]:
+        """Return the different names in the rows that have a code."""
+        if code not in self.first:
+            return []
+        return [self.first[code], *self._further.get(code, {}).values()]
 
     def is_shared(self, sku: str) -> bool:
         """Return whether the rows so far show that a name's SKU stands for several products."""
@@ -55,58 +65,139 @@ class FileNames:
         return [sku for sku in self.products if sku in taken or self.is_shared(sku)]
 
 
-class NamedItems:
-    """An index of the catalog, for the codes of a file that are not the SKU of any item."""
+class Match(NamedTuple):
+    """The SKUs of all items that a row may mean, and the evidence for them."""
 
-    def __init__(self, names: Collection[str] = ()) -> None:
-        """`names` are SKUs that were made from names. They may match the name of any item."""
-        self._names = names
-        self._by_name: dict[str, list[str]] = {}
+    skus: Sequence[str] = ()
+    is_variant: bool = False
+    """Whether the row's code stands for a product, of which the item is one variant."""
+    is_renamed: bool = False
+
+
+class NamedItems:
+    """An index of the catalog, for the rows whose code is not enough to find their item."""
+
+    def __init__(self, names: Iterable[RowName] = ()) -> None:
+        """Only these names are indexed, and the items that are known by name."""
+        self._wanted: set[str] = set()
+        for name in names:
+            self._wanted.update(map(_key, [*_full_names(name), *_variant_skus(name)]))
+            self._wanted.add(_key(name.bare_title or name.text))
+        self._names: dict[str, list[tuple[str, str]]] = {}
+        """The spelling and the item's SKU for each name, by `_key`."""
+        self._skus: dict[str, list[str]] = {}
         self._by_new_sku: dict[str, list[str]] = {}
         self._by_shop_id: dict[str, list[str]] = {}
-        self._without_new_sku: set[str] = set()
-        self.with_variants: set[str] = set()
-        """Those of the `names` that also start the name of a variant."""
+        self.without_new_sku: set[str] = set()
+        self._with_variants: set[str] = set()
 
     def note(self, items: Iterable[ItemRow | Item]) -> None:
         """Add a part of the catalog."""
         for item in items:
-            if (title := item.name.rpartition(" - ")[0]) in self._names:
-                self.with_variants.add(title)
             if item.attributes.get(KNOWN_BY_NAME):
                 self._note_known_by_name(item)
-            elif self._names and (name := sku_of_name(item.name)) in self._names:
-                self._by_name.setdefault(name, []).append(item.sku)
+            elif self._wanted and (key := _key(item.name)) in self._wanted:
+                self._names.setdefault(key, []).append((sku_of_name(item.name), item.sku))
+            if self._wanted:
+                self._note_variant(item)
+
+    def _note_variant(self, item: ItemRow | Item) -> None:
+        if (key := _key(item.sku)) in self._wanted:
+            self._skus.setdefault(key, []).append(item.sku)
+        title = item.name
+        while title := title.rpartition(" - ")[0]:  # A variant may be `6 - 12 months`.
+            if (key := _key(title)) in self._wanted:
+                self._with_variants.add(key)
 
     def _note_known_by_name(self, item: ItemRow | Item) -> None:
         # The owner renames the item when the product is renamed. Old orders keep the old name.
         for name in dict.fromkeys([item.sku, sku_of_name(item.name)]):
-            self._by_name.setdefault(name, []).append(item.sku)
+            self._names.setdefault(_key(name), []).append((name, item.sku))
         if shop_id := item.attributes.get(SHOP_ID):
             self._by_shop_id.setdefault(str(shop_id), []).append(item.sku)
         if new_sku := item.attributes.get(NEW_SKU):
             self._by_new_sku.setdefault(str(new_sku), []).append(item.sku)
         else:
-            self._without_new_sku.add(item.sku)
+            self.without_new_sku.add(item.sku)
 
-    def with_name(self, name: str) -> list[str]:
-        """Return the SKUs of the items that have a name."""
-        return self._by_name.get(sku_of_name(name), [])
+    def has_variants(self, title: str | None) -> bool:
+        """Return whether a title starts the name of a variant."""
+        return title is not None and _key(title) in self._with_variants
 
-    def before_renaming(self, shop_id: str) -> list[str]:
-        """Return the items that a list has recorded with this id, and has given no SKU since."""
-        return [sku for sku in self._by_shop_id.get(shop_id, []) if sku in self._without_new_sku]
+    def find(self, code: str, name: RowName | None, listed: Container[str] = ()) -> Match:
+        """Return all items that a row may mean. An exact spelling wins over a similar one.
 
-    def candidates(self, code: str, name: str | None) -> list[str]:
-        """Return the items that were created before their product got the SKU `code`."""
-        if code in self._by_new_sku:
-            return self._by_new_sku[code]
-        if not name or not self._without_new_sku:
-            return []
-        return [sku for sku in self.with_name(name) if sku in self._without_new_sku]
+        A list has each product once, so only an exact name finds an item that is `listed` too.
+        """
+        if name is None:
+            return Match(self._by_new_sku.get(code, ()))
+        title = name.bare_title
+        has_variants = self.has_variants(title)
+        is_title = code == title
+        if code in self._by_new_sku and not name.replaces_sku and not (is_title and has_variants):
+            return Match(self._by_new_sku[code])
+        # A row with a SKU of its own is another product than an item with another SKU.
+        any_item = name.replaces_sku or is_title
+        variant_skus = _variant_skus(name)
+        variants = [sku for each in variant_skus for sku in self._skus.get(_key(each), ())]
+        variants = [sku for sku in dict.fromkeys(variants) if sku not in listed]
+        skus, is_exact = self._named(_full_names(name), listed, any_item=any_item)
+        if is_exact:
+            return Match(skus, is_variant=is_title)
+        if variants and variant_skus[0] in variants:
+            return Match(variant_skus[:1], is_variant=True)
+        renamed = self._by_shop_id.get(name.shop_id or "", [])
+        if renamed := [sku for sku in renamed if sku in self.without_new_sku and sku not in listed]:
+            return Match(renamed, is_renamed=True)
+        if skus or variants:
+            return Match(skus or variants, is_variant=is_title or not skus)
+        if title is None or has_variants or sku_of_name(title) in listed:
+            return Match()
+        # A color or size merely describes an item that has no variants.
+        skus, _ = self._named([title], listed, any_item=name.replaces_sku)
+        return Match(skus)
+
+    def _named(
+        self, names: Sequence[str], listed: Container[str], *, any_item: bool
+    ) -> tuple[list[str], bool]:
+        """Return the items with one of these names, and whether they have exactly the first."""
+        spelling = sku_of_name(names[0])
+        if any_item and spelling in self._skus.get(_key(spelling), ()):
+            return [spelling], True
+        keys = dict.fromkeys(map(_key, names))
+        found = [entry for key in keys for entry in self._names.get(key, ())]
+        found = [(text, sku) for text, sku in found if any_item or sku in self.without_new_sku]
+        if exact := [sku for text, sku in found if text == spelling]:
+            return exact, True
+        return list(dict.fromkeys([sku for _, sku in found if sku not in listed])), False
 
 
-def unambiguous(candidates: Mapping[str, list[str]]) -> dict[str, str]:
+def _key(name: str) -> str:
+    return sku_of_name(name).casefold()
+
+
+def _full_names(name: RowName) -> list[str]:
+    """Return a row's name, and its spellings with the variant columns in any order."""
+    if not name.parts or not name.variant:
+        return [name.text]
+    start = name.text.removesuffix(name.variant)
+    return [name.text, *[start + " / ".join(parts) for parts in _orders(name.parts)]]
+
+
+def _variant_skus(name: RowName) -> list[str]:
+    """Return the SKUs that the role `variant` may have given a row. The exact one comes first."""
+    return ["-".join([name.stem, *parts]) for parts in _orders(name.parts)] if name.stem else []
+
+
+def _orders(parts: Sequence[str]) -> list[Sequence[str]]:
+    """Return the parts in any order that keeps the numbers in theirs, since 32/34 is not 34/32."""
+    if len(parts) > _REORDERED_PARTS_MAX:
+        return [parts]
+    numbers = list(filter(str.isdigit, parts))
+    return [order for order in permutations(parts) if list(filter(str.isdigit, order)) == numbers]
+
+
+def unambiguous(candidates: Mapping[str, Sequence[str]]) -> dict[str, str]:
     """Return the item of each code that has only one, unless another code may have it too."""
     claims = Counter(sku for skus in candidates.values() for sku in skus)
     return {

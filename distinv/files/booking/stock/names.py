@@ -19,7 +19,7 @@ from distinv.errors import (
     UnknownLocation,
 )
 from distinv.files.booking.stock.barcodes import CodeLookup
-from distinv.files.booking.stock.named_items import FileNames, NamedItems, unambiguous
+from distinv.files.booking.stock.named_items import FileNames, Match, NamedItems, unambiguous
 from distinv.files.formats.cell_formats import (
     clean,
     describe_damage,
@@ -32,6 +32,7 @@ from distinv.files.formats.encodings import misreadings
 from distinv.files.questions import CREATE_AS_WRITTEN, answer, asking, creating
 from distinv.files.reading.rows.columns import ignore, positions_of
 from distinv.files.reading.rows.known_headings import matches
+from distinv.files.reading.rows.missing_skus import RowName, sku_of_name
 from distinv.files.reading.rows.table import Table
 from distinv.files.words import NO, TOTALS, YES
 from distinv.inventory.protocol.kits import Components
@@ -76,8 +77,10 @@ class Names:
         self.barcodes: Mapping[str, Sequence[str]] = {}
         """For each code that is a barcode and no SKU, the SKUs of the items that have it."""
         self.file_names = FileNames()
-        self.by_name: Mapping[str, list[str]] = {}
+        self.by_name: dict[str, Sequence[str]] = {}
         """For each code that is no SKU, the items that it may stand for by its name."""
+        self.by_variant: dict[tuple[str, str], str] = {}
+        """The SKU for each code and name, if the code stands for several items."""
         self.renamed: dict[str, str] = {}
         """The new name of each of those codes that only the shop's id of its product has found."""
         self._similar: dict[str, str | None] = {}
@@ -100,7 +103,7 @@ class Names:
         if parts and not self.creates:  # The checks and the report need the items that move.
             self.items.update(dict.fromkeys(parts))
             await self._find_known(backend)
-        if not self.has_new:
+        if not self.has_new and not self.file_names.titles:
             return
         # A new SKU may be a typo for any existing SKU, or a barcode. But a file that lists barcodes
         # beside its codes has no barcodes among them.
@@ -108,40 +111,53 @@ class Names:
         lookup = await backend.run_blocking(lambda: CodeLookup([] if has_only_skus else self.new))
         self._similar = await backend.run_blocking(lambda: dict.fromkeys(map(folded, self.new)))
         await self._find_partition(backend)
-        named = NamedItems({*self.file_names.products, *self.file_names.bare_titles.values()})
+        codes = [] if self._table.is_export else [*self.new, *self.file_names.titles]
+        row_names = (name for code in codes for name in self.file_names.of(code))
+        named = await backend.run_blocking(partial(NamedItems, row_names))
         await scan_items(backend, self._note_similar, lookup.note, named.note)
-        self.by_name = await backend.run_blocking(partial(self._find_by_name, named))
         self.barcodes = await backend.run_blocking(partial(lookup.owners, creates=self.creates))
+        await backend.run_blocking(partial(self._find_by_name, codes, named))
 
-    def _find_by_name(self, named: NamedItems) -> dict[str, list[str]]:
-        """Match new names with the names of items, and new SKUs with items known by name."""
-        if self._table.is_export:
-            return {}
-        found = {}
-        for code in self.new:
-            if code in self.file_names.products:
-                skus = named.with_name(code)
-            else:
-                skus = named.candidates(code, self.file_names.of_codes.get(code))
-            if not skus and (name := self.file_names.identified.get(code)):
-                # If the file also lists that item, the id has gone to another product.
-                assert name.shop_id is not None
-                skus = [sku for sku in named.before_renaming(name.shop_id) if sku not in self.items]
-                if skus:
-                    self.renamed[code] = name.text
-            if skus := skus or self._without_variant(code, named):
-                found[code] = skus
-        return found
+    def _find_by_name(self, codes: Iterable[str], named: NamedItems) -> None:
+        """Record the items that the rows with these codes may mean."""
+        listed = self.items if self.creates else ()
+        for code in dict.fromkeys(codes):
+            names = self.file_names.of(code)
+            matches = [named.find(code, name, listed) for name in names] or [named.find(code, None)]
+            if self._has_several_items(code, matches, named):
+                for name, match in zip(names, matches, strict=True):
+                    self._note_variant(code, name, match, named)
+            elif self.is_new(code) and matches[0].skus:
+                self.by_name[code] = matches[0].skus
+                if matches[0].is_renamed:
+                    self.renamed[code] = names[0].text
 
-    def _without_variant(self, code: str, named: NamedItems) -> list[str]:
-        """Return the items that have only a code's title, since a size may merely describe it."""
-        title = self.file_names.bare_titles.get(code)
-        is_listed_too = self.creates and title in self.items
-        if title is None or title in named.with_variants or is_listed_too:
-            return []
+    def _has_several_items(self, code: str, matches: Sequence[Match], named: NamedItems) -> bool:
+        """Return whether a code stands for a product, whose rows each need their own variant."""
         if code in self.file_names.products:
-            return named.with_name(title)
-        return named.candidates(code, title)
+            return False  # Such a code includes the variant.
+        is_name = self.is_new(code) or code in named.without_new_sku
+        if is_name and code in self.file_names.titles and named.has_variants(code):
+            return True
+        if self.barcodes.get(code):
+            return False
+        if any(match.is_variant for match in matches):
+            return True
+        return self.is_new(code) and len({tuple(match.skus) for match in matches}) > 1
+
+    def _note_variant(self, code: str, name: RowName, match: Match, named: NamedItems) -> None:
+        """Give a row its item's SKU, or else a new code, which is then rejected or created."""
+        if not name.parts and (self.is_item(code) or not match.skus):
+            return
+        if len(match.skus) == 1:
+            sku = match.skus[0]
+        elif name.stem and not (code == name.bare_title and named.has_variants(code)):
+            sku = "-".join([name.stem, *name.parts])
+        else:
+            sku = sku_of_name(name.text)
+        self.by_variant[code, name.text] = sku
+        if len(match.skus) > 1:
+            self.by_name[sku] = match.skus
 
     def skus_by_name(self) -> dict[str, str]:
         """Return the item that each new code certainly stands for because of its name."""

@@ -11,6 +11,7 @@ from distinv.files.booking.stock.barcodes import CodeLookup
 from distinv.files.booking.stock.named_items import NamedItems
 from distinv.files.booking.stock.names import as_seen
 from distinv.files.export.web_shops.shop_export import Listing, ShopExport
+from distinv.files.reading.rows.missing_skus import RowName
 from distinv.inventory.protocol.kits import whole_kits
 from distinv.model import Item, Level
 
@@ -149,18 +150,16 @@ def _skus_by_row(listings: Sequence[Listing], items: Collection[Item]) -> dict[i
     skus = {}
     for listing in listings:
         code = listing.sku
-        found = []
-        renamed = named.before_renaming(listing.shop_id) if listing.shop_id else []
+        found: Sequence[str] = []
         if code in existing:
             found = [code]
         elif by_barcode.get(code):
             found = by_barcode[code]
         elif code and as_seen(code) in by_spelling:
             found = [by_spelling[as_seen(code)]]
-        elif code:
-            found = named.candidates(code, listing.name) or renamed
-        elif listing.name and listing.is_identified:
-            found = named.with_name(listing.name) or renamed
+        elif code or (listing.name and listing.is_identified):
+            name = RowName(listing.name, listing.shop_id, replaces_sku=not code)
+            found = named.find(code, name).skus
         skus[listing.row] = found[0] if len(found) == 1 else code
     return skus
 

@@ -16,12 +16,14 @@ _NUMBER = re.compile(r"\d+")
 _TITLES = ("heading_name", "heading_ordered_item", "heading_product", "heading_description")
 
 
-def names_under(columns: Columns) -> RowNames:
+def names_under(columns: Columns, *, needs_names: bool = False) -> RowNames:
     """Return the reader of a file's names, by its system's headings or else by the usual ones."""
     system = system_of(columns.headings)
     if system is not None and system.naming is not None:
         return RowNames(system.naming, columns.headings)
-    titles = ["heading_ordered_item"] if columns.wanted.subject == "orders" else _TITLES
+    titles = ["heading_ordered_item"] if columns.wanted.subject == "orders" else [*_TITLES]
+    if needs_names:  # Otherwise, a plain `Name` in a file of orders is rather the customer's.
+        titles.append("heading_name")
     chosen = [columns.headings[position] for position in columns.cells.get("variant", ())]
     naming = Naming(
         title=columns.heading_for("name") or "|".join(words_for(*titles).spellings),
@@ -29,14 +31,16 @@ def names_under(columns: Columns) -> RowNames:
         no_variant="|".join(words_for("cell_no_variant", "cell_blank").spellings),
         is_guess=True,
     )
-    return RowNames(naming, columns.headings)
+    return RowNames(naming, columns.headings, columns.cells.get("sku", ()))
 
 
 class RowNames:
     """Reads the names under one set of headings. Pass the rows in the order of the file."""
 
-    def __init__(self, naming: Naming, headings: Sequence[str]) -> None:
+    def __init__(self, naming: Naming, headings: Sequence[str], codes: Sequence[int] = ()) -> None:
+        """`codes` are the positions of the SKUs, if several variants may share one."""
         self.naming = naming
+        self._codes = codes
         keys = [heading_of(heading) for heading in headings]
         self._title = [keys.index(key) for key in naming.title if key in keys]
         first = headings[self._title[0]].strip() if self._title else ""
@@ -55,7 +59,7 @@ class RowNames:
 
     def read(self, cells: Sequence[Any]) -> RowName | None:
         """Return a row's name, or None for a row without goods, such as that of an image."""
-        if not self._title:
+        if not self._title and not self._variants:
             return None
         title = next(_texts(cells, self._title), "")
         product = next(_texts(cells, self._product), "") if self._product else ""
@@ -66,15 +70,18 @@ class RowNames:
             self._titles[product] = title
         elif variants and not title:
             title = self._titles.get(product, "")
+        parts = tuple([part for part in variants if heading_of(part) not in self.naming.no_variant])
+        stem = ""
+        if parts and self.naming.is_guess:
+            stem = next(_texts(cells, self._codes), title)
         if not title:
-            return None
-        if len(variants) == 1 and heading_of(variants[0]) in self.naming.no_variant:
-            variants = []
-        if variants:
-            variant = " / ".join(variants)
-            bare_title = title if self.naming.is_guess else None
-            return RowName(f"{title} - {variant}", product or None, variant, bare_title)
-        return RowName(title, product or None)
+            return RowName("-".join([stem, *parts]), parts=parts, stem=stem) if stem else None
+        if len(variants) <= 1 and not parts:
+            return RowName(title, product or None)
+        variant = " / ".join(variants)
+        bare_title = title if self.naming.is_guess else None
+        text = f"{title} - {variant}"
+        return RowName(text, product or None, variant, bare_title, parts=parts, stem=stem)
 
 
 def _texts(cells: Sequence[Any], positions: Sequence[int]) -> Iterator[str]:

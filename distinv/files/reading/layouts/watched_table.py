@@ -5,7 +5,6 @@ from functools import lru_cache
 from typing import Any
 
 from attrs import Factory, define, field
-from msgspec.structs import replace
 
 from distinv._util.messages import Message
 from distinv.files.questions import answer
@@ -14,12 +13,11 @@ from distinv.files.reading.layouts.losses import Losses
 from distinv.files.reading.layouts.row_checks import DefaultLocationCheck, UsableRowCheck
 from distinv.files.reading.layouts.row_names import RowNames, names_under
 from distinv.files.reading.layouts.subheadings import Subheadings
-from distinv.files.reading.rows.missing_skus import RowName, sku_of_name
+from distinv.files.reading.rows.missing_skus import RowName, identify_by_name
 from distinv.files.reading.rows.name_parts import full_name
 from distinv.files.reading.rows.row_reader import Row, RowReader
 from distinv.files.reading.rows.table import READERS_MAX, Table
 from distinv.files.role_names import role_name
-from distinv.inventory.protocol.rules import LIMITS
 from distinv.layout import IGNORE
 from distinv.model import Question
 
@@ -43,7 +41,10 @@ class WatchedTable(Table):
         self._losses = Losses(self)
         self._usable_rows = UsableRowCheck(self, self._lack_of)
         self._default_location = DefaultLocationCheck(self)
-        self._row_names = lru_cache(READERS_MAX)(lambda reader: names_under(reader.columns))
+        needs_names = self.options.missing_skus == "name"
+        self._row_names = lru_cache(READERS_MAX)(
+            lambda reader: names_under(reader.columns, needs_names=needs_names)
+        )
         if self.kind == "adjust":
             return map(self._signed, super().rows())
         return super().rows()
@@ -58,16 +59,15 @@ class WatchedTable(Table):
         has_chosen_parts = "name_part" in values
         if has_chosen_parts:
             self._extend_name(values)
-        if names.naming.is_guess and values.get("name") and (has_chosen_parts or name is None):
+        lacks_title = name is None or (name.stem and not name.bare_title)
+        if names.naming.is_guess and values.get("name") and (has_chosen_parts or lacks_title):
             name = RowName(str(values["name"]))
         if name is None:
             return False
         values["row_name"] = name
         if not self._is_known_by_name(values, reader, names):
             return False
-        values["row_name"] = replace(name, replaces_sku=True)
-        values["sku"] = sku_of_name(name.text)
-        values["name"] = name.text[: LIMITS.name_chars]
+        identify_by_name(values)
         return True
 
     def _is_known_by_name(self, values: dict[str, Any], reader: RowReader, names: RowNames) -> bool:

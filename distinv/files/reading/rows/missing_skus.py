@@ -1,9 +1,11 @@
 """The SKU that a row without one gets from its name, and the question about such rows."""
 
 from hashlib import sha256
+from typing import Any
 from unicodedata import normalize
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from distinv._util.messages import Message
 from distinv.files.questions import answer
@@ -26,6 +28,10 @@ class RowName(Struct, frozen=True, gc=False):
     """The name without a variant that was guessed. It finds an item that has no variants."""
     replaces_sku: bool = False
     """Whether the row has no SKU of its own, and has got one from this name."""
+    parts: tuple[str, ...] = ()
+    """The cells of the row's variant columns, without placeholders."""
+    stem: str = ""
+    """The code or title to which the role `variant` would append the `parts`, as in `TS-S-Red`."""
 
     @property
     def shop_id(self) -> str | None:
@@ -47,6 +53,14 @@ def sku_of_name(name: str) -> str:
         return text
     ending = "~" + sha256(text.encode(errors="replace")).hexdigest()[:_HASH_CHARS]
     return text[: LIMITS.sku_chars - len(ending)] + ending
+
+
+def identify_by_name(values: dict[str, Any]) -> None:
+    """Replace the SKU among a row's values with the one that its `row_name` stands for."""
+    name = values["row_name"]
+    values["row_name"] = replace(name, replaces_sku=True)
+    values["sku"] = sku_of_name(name.text)
+    values["name"] = name.text[: LIMITS.name_chars]
 
 
 def ask_about_missing_skus(name: str | None, *, may_skip: bool) -> Question:

@@ -86,3 +86,13 @@ async def test_woocommerce_finds_a_product_without_a_sku_by_its_id(tab, client):
     assert await send(tab, text.replace("Mug", "Big mug")) == "ID,SKU,Stock\r\n7,,4\r\n"
     assert await send(tab, text.replace("7,", ",")) == ""
     assert await send(tab, text + "8,simple,,Mug,,1,5,9\n") == ""
+
+
+async def test_delivery_finds_the_variants_of_a_list_with_the_same_headings(tab, client):
+    await tab.upload("Item,Variant,Stock\nShirt,S,3\nShirt,M,4\n", "set")
+    await tab.form("answer").submit(tab, **tab.choice("as the variant"))
+    await tab.form("book").submit(tab)
+    await tab.upload("Item,Variant,Stock\nShirt,S,1\nShirt,M,2\n", "receive")
+    await tab.form("answer").submit(tab, **tab.choice("se 'Stock'"))
+    await tab.form("book").submit(tab)
+    assert await stock(client) == {"Shirt-S": 4, "Shirt-M": 6}
