@@ -13,7 +13,9 @@ from distinv.files.formats.marked_cells import ERRORS
 from distinv.files.words import words_for
 from distinv.inventory.protocol.gtins import gtin_of, has_check_digit
 
-_SEPARATOR = re.compile(r"[,;|\r\n]")
+_PART = re.compile(r"(?:\\[\\:;]|[^,;|\r\n])+")
+_ESCAPE = re.compile(r"\\([\\:;])")
+_TYPE = re.compile(r"\A(?:ean|upc|gtin|isbn|asin):\s*", re.IGNORECASE)
 GTIN = re.compile(r"[0-9]{8}|[0-9]{11,14}")
 _PLACEHOLDERS = words_for("cell_no_barcode").exact
 _WHOLE_FLOAT = re.compile(r"[0-9]{6,15}\.0+")
@@ -48,7 +50,9 @@ def _split(cell: Any, *, is_literal: bool) -> list[str] | None:
     text = str(cell).strip() if is_literal else clean(str(cell))
     _check_undamaged(text)  # The comma in 4,00638E+12 separates nothing.
     codes = []
-    for part in _SEPARATOR.split(text):
+    for part in _PART.findall(text):
+        if not is_literal:  # Shopify writes types and escapes, as in `ean:1; A\:B`.
+            part = _ESCAPE.sub(r"\1", _TYPE.sub("", part.strip()))
         for code in _codes_in(part.strip()):
             _check_undamaged(code)
             if code.strip("0"):  # A code of only zeros is a placeholder.

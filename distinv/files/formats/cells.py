@@ -32,6 +32,7 @@ BACKSLASH_QUOTES = Message(
     "a quotation mark in this line follows a backslash, instead of being doubled"
 )
 _NUMBER = re.compile(r"\s*[+-]?\d[\d.,]*\s*")
+_QUOTED_CELL = re.compile(r'"(?:[^"]|"")*+"')
 _INCH_MARK = re.compile(r'\d"\s*$')
 
 
@@ -134,6 +135,26 @@ def csv_rows(path: Path, encoding: str, separator: str, *, backslash_escapes: bo
             yield from parse_csv(file, separator, width=width, backslash_escapes=backslash_escapes)
 
     return Rows(rows)
+
+
+def unquoted_rows(path: Path, encoding: str) -> Rows:
+    """Return a row source for a file whose cells end at every tab and line break."""
+
+    def rows(width: int | None) -> Iterator[CellRow]:
+        with open_text(path, encoding, newline="") as file:
+            lines = _Lines(file)
+            for text in lines:
+                lines.taken.clear()
+                cells = [_unquoted(cell.lstrip(" ")) for cell in _split(text, "\t")]
+                if any(cells):
+                    yield CellRow(lines.number, cells, marked=not ERRORS.isdisjoint(cells))
+
+    return Rows(rows)
+
+
+def _unquoted(cell: str) -> str:
+    """Remove the quoting that a spreadsheet adds when it saves such a file again."""
+    return cell[1:-1].replace('""', '"') if _QUOTED_CELL.fullmatch(cell) else cell
 
 
 def parse_csv(

@@ -7,6 +7,7 @@ cut off, because nobody knows what it lacks.
 
 import json
 from collections.abc import Callable, Iterator
+from itertools import islice
 from pathlib import Path
 from typing import Any, NamedTuple, TextIO
 
@@ -178,15 +179,33 @@ class _Parser:
     """Reads the values of a JSON document in turn, without loading the whole document."""
 
     def __init__(self, file: TextIO) -> None:
+        self._file = file
         self._source = _Source(file)
         self._events = self._parse()
 
     def _parse(self) -> Iterator[tuple[str, Any]]:
         try:
-            # Without `use_float`, an integer of thousands of digits crashes ijson's C extension.
-            yield from ijson.basic_parse(self._source, multiple_values=True, use_float=True)
+            yield from self._events_of_any_size()
         except ijson.JSONError as error:
             raise (_cut_off() if self._source.is_exhausted else _invalid(error)) from None
+
+    def _events_of_any_size(self) -> Iterator[tuple[str, Any]]:
+        """Continue with the slow parser if the fast one meets an integer of over 64 bits."""
+        yielded = 0
+        try:
+            # Without `use_float`, an integer of thousands of digits crashes ijson's C extension.
+            for event in ijson.basic_parse(self._source, multiple_values=True, use_float=True):
+                yielded += 1
+                yield event
+        except ijson.JSONError as error:
+            if "overflow" not in str(error):  # ijson has no other sign of this case.
+                raise
+            self._source = _Source(self._file)
+            parse = ijson.get_backend("python").basic_parse
+            events = parse(self._source, multiple_values=True, use_float=True)
+            for _ in islice(events, yielded):
+                self._source.row_chars = 0
+            yield from events
 
     def next_event(self) -> str:
         """Consume the start of the next top-level value, and return its kind, or "" at the end."""

@@ -19,6 +19,7 @@ from distinv.files.formats.cells import (
     CellRow,
     Rows,
     csv_rows,
+    unquoted_rows,
 )
 from distinv.files.formats.encodings import Content, is_valid
 from distinv.files.formats.export_columns import is_exported
@@ -26,6 +27,7 @@ from distinv.files.formats.json_cells import json_rows
 from distinv.files.formats.workbook import sheets
 from distinv.files.formats.writing import unwrapped_formula
 from distinv.files.questions import answer, asking
+from distinv.files.reading.rows.systems import systems
 from distinv.files.reading.rows.table import Table
 from distinv.files.words import heading_of
 from distinv.import_options import ImportOptions
@@ -283,7 +285,16 @@ def candidates_of(path: Path, content: Content, options: ImportOptions) -> dict[
     if marked is not None and options.separator is None:
         separators = marked[1]
     escapes = bool(options.backslash_escapes)
-    return {
+    sources = {
         separator: csv_rows(path, content.encoding, separator, backslash_escapes=escapes)
         for separator in separators
     }
+    if "\t" in sources and not escapes and _is_unquoted(content.start):
+        sources["\t"] = unquoted_rows(path, content.encoding)
+    return sources
+
+
+def _is_unquoted(start: str) -> bool:
+    """Return whether a text starts with the headings of a system that never quotes its cells."""
+    headings = set(map(heading_of, start.partition("\n")[0].split("\t", COLUMNS_MAX)))
+    return any(system.is_unquoted and system.wrote(headings) for system in systems())

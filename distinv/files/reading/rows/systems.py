@@ -116,6 +116,10 @@ class System:
     """Whether several lines for the same level are added up."""
     has_summaries: bool = False
     """Whether a line without an item only adds up the other lines of its order."""
+    is_unquoted: bool = False
+    """Whether a quotation mark is ordinary text, if the cells are separated by tabs."""
+    units_to_ship: Sequence[str] = field(default=None, converter=_alternatives)
+    """The headings of those status columns that count the units which have not left yet."""
     skip: Sequence[Mapping[str, Any]] = ()
     """Rules like `SkipRule`, by column name. Only those with `items` apply to a list of items."""
     removal: RemovalRule | None = field(default=None, converter=_removal_rule)

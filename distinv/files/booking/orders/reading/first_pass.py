@@ -28,7 +28,7 @@ from distinv.files.reading.rows.date_columns import cells_of, note_use, time_col
 from distinv.files.reading.rows.import_rows import FileKind, ImportRow
 from distinv.files.reading.rows.row_reader import Row
 from distinv.files.reading.rows.table import Table
-from distinv.files.words import status_key
+from distinv.files.words import heading_of, status_key
 from distinv.inventory.protocol.commands import Metadata, check_metadata
 from distinv.model import Question
 
@@ -66,6 +66,7 @@ class OrderPass(FirstPass):
             self._is_from_shop = True  # A shop's export lists fees and tips without a SKU.
         system = system_of(table.headings)
         self._has_summaries = system is not None and system.has_summaries
+        self._units_to_ship = system.units_to_ship if system else ()
         self._prefix = table.options.order_prefix
         self._file_id = file_id
         self._today = today
@@ -112,6 +113,8 @@ class OrderPass(FirstPass):
             self.has_locations = True
         if "cancelled" in values:
             self._note_cancellation_times(values["cancelled"].values())
+        if self._units_to_ship and "status" in values:
+            self._name_units_to_ship(values)
         self._error = None
         rows = self._parts_of(row)
         is_negative = bool(rows) and _is_negative(rows[0])
@@ -120,6 +123,15 @@ class OrderPass(FirstPass):
             self._spool_rows(rows, status)
         else:
             self._keep_without_units(row, status)
+
+    def _name_units_to_ship(self, values: dict[str, Any]) -> None:
+        """Replace a number of unshipped units with the status that it amounts to."""
+        ordered = str(values.get("quantity", ""))
+        for label, cell in values["status"].items():
+            units = str(cell).strip()
+            if heading_of(label) in self._units_to_ship and units.isdigit():
+                words = {ordered: "unshipped", "0": "shipped"}
+                values["status"][label] = words.get(units, "partial")
 
     def _written_time(self, row: Row) -> str:
         """Return a line's date, together with its time of day if that has a column of its own."""
