@@ -252,3 +252,9 @@ def test_orders_name_their_goods_under_a_plain_name(shop, text):
     load_by_names(shop, SHIRTS)
     assert shop.run(text, "orders", **BY_NAME).errors == ()
     assert shop.stock["Mug"] == 9
+
+
+def test_report_says_that_the_variant_columns_find_the_item(shop):
+    load_by_names(shop, SHIRTS)
+    report = shop.run("Item,Size,Color,Qty\nShirt,S,Red,1", "receive")
+    assert report.column_uses["Size"] == report.column_uses["Color"] == "item"
