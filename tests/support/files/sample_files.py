@@ -48,6 +48,11 @@ SAMPLES = {
         "SKU,Product name,Size,Qty,Price\n,Shirt,S,5,9.00\n,Shirt,M,7,9.50\n",
         BY_NAME,
     ),
+    "delivery by product and size": Sample("receive", "Item,Size,Qty\nShirt,S,5\nShirt,M,7\n"),
+    "delivery by code and size": Sample("receive", "SKU,Size,Qty\nTEE,S,5\nTEE,M,7\n"),
+    "orders by names": Sample(
+        "orders", "Order,SKU,Name,Qty,Status\n1,,Cup,2,shipped\n2,,Mug,1,shipped\n", BY_NAME
+    ),
     "purchase order": Sample(
         "expect",
         f"PO number,Order date,Supplier,SKU,Description,Qty,Unit cost\n"

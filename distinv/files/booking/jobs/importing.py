@@ -504,8 +504,7 @@ class Import(ABC):
         titles = len(self._table.above) + len(self._table.repeated_headings)
         shortfalls = new_shortfalls(self.figures.shortfalls)
         layout = self._table.used_layout(in_units=self._units.in_units)
-        has_matches = bool(self._names.by_name or self._variant_skus)
-        finds_by_name = self._table.options.missing_skus == "name" or has_matches
+        finds_by_name = bool(self._names.by_name or self._variant_skus)
         uses = column_uses(self._table, layout, finds_by_name=finds_by_name)
         return ImportReport(
             self.import_id,

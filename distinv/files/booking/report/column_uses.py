@@ -14,8 +14,10 @@ def column_uses(table: Table, layout: Layout, *, finds_by_name: bool) -> dict[st
     if table.number_format.rests_on_prices:
         uses |= dict.fromkeys(layout.prices, "decimal_mark")
     uses |= {label: "filter" for rule in layout.skip for label in rule.headings}
-    if finds_by_name:
-        names = names_under(Columns(table.headings, table.wanted).choose(layout.columns))
+    needs_names = table.options.missing_skus == "name"
+    if finds_by_name or needs_names:
+        columns = Columns(table.headings, table.wanted).choose(layout.columns)
+        names = names_under(columns, needs_names=needs_names)
         uses |= {labels[position]: "item" for position in names.positions}
     uses |= table.other_uses
     roles = dict(layout.columns)
