@@ -8,7 +8,7 @@ The result must not depend on when the tally was started, so nothing is kept of 
 
 from collections import defaultdict, deque
 from collections.abc import Iterator, Mapping, Sequence
-from itertools import islice
+from itertools import chain, islice
 from operator import attrgetter
 from typing import NamedTuple
 
@@ -19,7 +19,7 @@ from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
 from distinv.api.history.commands import PastCommand, PastEffect
 from distinv.api.history.entries import have_former_measures, units_replaced_after
-from distinv.api.history.movements import Balance, LedgerMovement
+from distinv.api.history.movements import Balance, LedgerMovement, OwnDate
 from distinv.api.history.reading import read_command
 from distinv.api.history.sales import LONG_AGO_US, time_of
 from distinv.errors import InvalidRequest
@@ -78,6 +78,7 @@ class _Entry(msgspec.Struct, gc=False):
     reverses: int = 0
     counted: int | None = None
     """The quantity that a count has found, if the recent history shows it."""
+    own_date: OwnDate | None = None
 
 
 class _Event(msgspec.Struct, gc=False):
@@ -199,6 +200,7 @@ class AvailabilityTally:
         role = _COUNT if is_count else _role_of(effect.kind_name, movement.breakdown, line.delta)
         time_us = time_of(command, effect)
         entry = _Entry(command.seq, time_us, role, line.delta, movement.balance, effect.reverses)
+        entry.own_date = movement.own_date
         level.entries.append(entry)
         if role == TRANSFERRED:
             self.senders.add(movement.balance)
@@ -343,7 +345,8 @@ def _availability_of(level: _Level) -> PastAvailability:
         opened_us = next((event.time_us for event in events if _opens(event)), FOREVER_US)
         if first_sale_us < opened_us:
             on_sale.append(Span(first_sale_us, opened_us))
-    first_moved_us = min(map(_by_time, level.entries))
+    recent = [event for event in events if event.entry.balance is not None]
+    first_moved_us = min(map(_by_time, chain(level.entries, recent)))
     # Unlike lists, these tuples soon cost the garbage collector nothing.
     return PastAvailability(
         tuple(on_sale), tuple(recent_sales), tuple(sent), first_moved_us, level.opening > 0
@@ -370,7 +373,20 @@ def _events_of(entries: list[_Entry], opening: int) -> list[_Event]:
             events.append(event)
             by_seq[entry.seq].append(event)
     valid = [event for event in events if event.is_count or event.entry.role != _COUNT]
+    valid.sort(key=_by_time)
+    _use_own_dates(valid)
     return sorted(valid, key=_by_time)
+
+
+def _use_own_dates(events: list[_Event]) -> None:
+    """Move sorted events to the dates of their imported rows, but never across a count."""
+    counted_us = LONG_AGO_US
+    for event in events:
+        own_date = event.entry.own_date
+        if event.is_count:
+            counted_us = event.time_us
+        elif own_date is not None and counted_us <= own_date.since_us:
+            event.time_us = min(event.time_us, own_date.time_us)
 
 
 def _counted(count: _Entry, known: list[_Event], booked: int) -> int | None:

@@ -130,7 +130,10 @@ class SalesTally:
                 continue
             original = movement.effect.reverses
             if not original:
-                sale_at(time_of(command, movement.effect)).add(balance, units)
+                time_us = time_of(command, movement.effect)
+                if movement.own_date is not None:
+                    time_us = min(time_us, movement.own_date.time_us)
+                sale_at(time_us).add(balance, units)
             elif original not in self._by_seq:
                 sale_at(LONG_AGO_US).add(balance, units)
             else:

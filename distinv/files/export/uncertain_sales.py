@@ -19,7 +19,7 @@ class UncertainSales:
         corrected = movement.effect.reverses, movement.balance
         if corrected in self._sold:
             self._sold[corrected] = max(0, self._sold[corrected] + sold)
-        elif sold > 0:
+        elif sold > 0 and movement.own_date is None:
             about = movement.effect.about
             since_us = read_mark(about.note).document.since_us
             moved_us = about.occurred_at_us or command.time_us

@@ -326,6 +326,7 @@ def report_warnings(shop, tmp_path, **period):
 
 def test_report_warns_about_the_units_that_may_precede_its_period(shop, tmp_path):
     lines = WOO, woo("completed"), woo("completed", number=2)
+    shop.at(20).load(WOO, woo("processing"), woo("processing", number=2))
     imported = shop.at(30).load(*lines)
     for period in {"since": hour(24)}, {"until": hour(24)}:
         (warning,) = report_warnings(shop, tmp_path, **period)

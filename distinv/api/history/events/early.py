@@ -74,6 +74,9 @@ class EarlyEvents:
     def note_correction(self, event: Event) -> None:
         """Note that an event has been corrected."""
 
+    def note_own_date(self, event: Event) -> None:
+        """Note that an event has an earlier date of its own, unless an overwrite lies between."""
+
     def note_gap(self) -> None:
         """Note that the events after the start do not explain a level's stock."""
 

@@ -20,7 +20,8 @@ _SCHEMA = """
 PRAGMA journal_mode = OFF;
 CREATE TABLE events (
     time_us, recorded_seq, step, seq, level, id, balance, cause, booked, units, entered_us,
-    expected, overwrites, is_count, echoed_us, echoed_seq, PRIMARY KEY (seq, level, id)
+    expected, overwrites, is_count, echoed_us, echoed_seq, own_us, since_us,
+    PRIMARY KEY (seq, level, id)
 ) WITHOUT ROWID;
 CREATE TABLE corrections (seq, level, event_seq, event_id, units, overwrites);
 CREATE INDEX corrections_by_command ON corrections (seq, level);
@@ -58,6 +59,9 @@ class Event(msgspec.Struct, gc=False):
     echoed_us: int = 0
     echoed_seq: int = 0
     """For an echo, the `time_us` and `recorded_seq` of the event that it repeats."""
+    own_us: int = 0
+    since_us: int = 0
+    """The fields of an imported row's `OwnDate`, if it has one before `time_us`."""
 
 
 class EventPart(NamedTuple):
@@ -84,7 +88,7 @@ class EventTable:
 
     def _write(self) -> None:
         self._database.executemany(
-            "REPLACE INTO events VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
+            "REPLACE INTO events VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
             map(astuple, self._unwritten),
         )
         self._unwritten.clear()

@@ -31,6 +31,7 @@ from urllib.parse import quote, unquote
 from attrs import frozen
 
 from distinv.api.history.commands import PastCommand, PastEffect
+from distinv.api.history.movements import LedgerMovement, OwnDate
 from distinv.api.history.names import LISTED_SHORTFALL, UNDO_REFERENCE, Kind
 from distinv.api.history.names import ORDER_KEY as ORDER_KEY
 from distinv.api.history.names import UNNUMBERED as UNNUMBERED
@@ -164,6 +165,8 @@ class DocumentMark(NamedTuple):
     file: FileMark = NO_FILE
     against: str = ""
     """For a delivery, the purchase order or shipment that it has settled."""
+    dated_us: int | None = None
+    """A time on the row's own date, by which reports count it. It is booked at a later one."""
 
     def written(self) -> str:
         """Return the part of a note that states these facts, or "" if there are none."""
@@ -203,6 +206,7 @@ def _read_document(fields: str) -> DocumentMark:
         stage=values.get("stage", ""),
         file=file,
         against=unquote(values.get("against", "")),
+        dated_us=integer("dated_us"),
     )
 
 
@@ -363,6 +367,20 @@ def sender_of(command: PastCommand) -> CommandOrigin:
         writes_marks=command.key.startswith((ORDER_KEY, _SHARE_KEY)),
         undone_import=import_undone_by(command),
     )
+
+
+def add_own_dates(command: PastCommand, movements: Sequence[LedgerMovement]) -> None:
+    """Give each imported movement the date of its row, if it was booked at a later time."""
+    sender = None
+    for movement in movements:
+        note = movement.effect.about.note
+        # The arrival of a shipment must not precede its dispatch, whose time is unknown here.
+        if "dated_us=" not in note or movement.effect.kind == Kind.TRANSFER:
+            continue
+        sender = sender or sender_of(command)
+        document = read_mark(note).document
+        if document.dated_us and document.since_us and sender.has_signed(note):
+            movement.own_date = OwnDate(document.dated_us, document.since_us)
 
 
 def _has_form_of_batch(operations: Sequence[PastEffect]) -> bool:

@@ -20,6 +20,7 @@ from distinv.api.query_builders import UnknownNames
 from distinv.errors import InsufficientStock, InvalidRequest, UnknownItem, UnknownLocation
 from distinv.files.booking.counts.moved import span_of
 from distinv.files.booking.documents.attempts import Attempt, attempt_of, attempts_of
+from distinv.files.booking.documents.deliveries import has_order_dates
 from distinv.files.booking.documents.plan import Plan
 from distinv.files.booking.history.marks import NO_FILE, DocumentMark, FileMark, recorded_name
 from distinv.files.booking.history.reimport import StillBooked, id_after_undos, still_booked
@@ -448,12 +449,22 @@ class Import(ABC):
 
     def mark_of(self, row: ImportRow) -> DocumentMark:
         """Return the facts about a row's document and span that the ledger keeps."""
-        return self.plan.mark_of(row)._replace(since_us=self._since_us(row), file=self.file_mark)
+        mark = self.plan.mark_of(row)._replace(file=self.file_mark)
+        spans = self._table.dates.spans
+        span = span_of(self._table, row)
+        if not span.name or self.kind.name not in MOVEMENT_KINDS:  # The row has an exact time.
+            return mark
+        dated_us = None
+        continued = self.plan.continued.get(row.line)
+        if continued and not continued.is_later:
+            dated_us = continued.booked.mark.document.dated_us
+        elif span.begins_on_own_day or (span.is_of_a_day and self._has_own_dates):
+            dated_us = spans.own_time_us(span)
+        return mark._replace(since_us=spans.narrowed(span).start_us, dated_us=dated_us)
 
-    def _since_us(self, row: ImportRow) -> int | None:
-        """Return the start of a row's span, or None if it is an instant."""
-        span = self._table.dates.spans.narrowed(span_of(self._table, row))
-        return span.start_us if span.name and self.kind.name in MOVEMENT_KINDS else None
+    @cached_property
+    def _has_own_dates(self) -> bool:
+        return self.kind.name == "orders" or not has_order_dates(self._table)
 
     def spooled_rows(self) -> Iterator[ImportRow]:
         return iter(self._spool)

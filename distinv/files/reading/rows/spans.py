@@ -51,6 +51,8 @@ class Span(Struct, frozen=True, order=True, gc=False):
     end_us: int
     name: str = ""
     """The key of the option `moved`, such as a day or `UNDATED`. An exact time needs none."""
+    begins_on_own_day: bool = False
+    """Whether an order's span begins on a day that its file states for the goods."""
 
     @property
     def is_of_a_day(self) -> bool:
@@ -230,6 +232,18 @@ class Spans:
         if span.end_us == self.open_end_us and self._answer_about(span) == PARTLY:
             return span.end_us
         return max(span.start_us, min(span.end_us, self.now_us - BELIEVED_US))
+
+    def own_time_us(self, span: Span) -> int | None:
+        """Return a time on a span's first day, both in the file's time zone and in the local one.
+
+        Returns None if the span ends on that day anyway, or follows a count of a later day.
+        """
+        day = datetime_of(span.start_us).astimezone(self.zone).date()
+        midnight_us = int(datetime(day.year, day.month, day.day).timestamp()) * SECOND
+        narrowed = self.narrowed(span)
+        if narrowed.end_us < midnight_us + DAY_US or narrowed.start_us >= span.start_us + DAY_US:
+            return None
+        return max(narrowed.start_us, midnight_us)
 
     def shown(self, time_us: int) -> str:
         """Return a time for the text of a question."""

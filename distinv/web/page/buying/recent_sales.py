@@ -24,7 +24,7 @@ from distinv.api.history.sales import SalesTally
 from distinv.api.history.stock import Moment, earliest_time, seq_at
 from distinv.config import SECOND
 from distinv.errors import InvalidRequest
-from distinv.files.booking.history.marks import sender_of
+from distinv.files.booking.history.marks import add_own_dates, sender_of
 from distinv.files.export.cancellations import count_cancellations_as_sales
 from distinv.model import Item
 
@@ -290,6 +290,7 @@ class _Progress:
         self._is_within_command = True
         movements = await self._reader.read(command)
         await count_cancellations_as_sales(originals, command, movements)
+        add_own_dates(command, movements)
         self.tally.add(command, movements)
         self.availability.add(command, movements)
         if _has_undated_sales(command):

@@ -35,7 +35,7 @@ from distinv.files.questions import answer, asking
 from distinv.files.reading.layouts.columns import system_of
 from distinv.files.reading.rows.departures import dates_are_departures, order_dates, shipping_dates
 from distinv.files.reading.rows.import_rows import LEFT, WAITING, ImportRow
-from distinv.files.reading.rows.spans import OPEN, ORDER_OF, USUAL_WAIT_US, Span
+from distinv.files.reading.rows.spans import DAY_US, OPEN, ORDER_OF, USUAL_WAIT_US, Span
 from distinv.files.words import scope_of, words_for
 from distinv.model import Answer
 
@@ -281,16 +281,23 @@ class Shipping:
         # Goods that were seen later have not left at that time, although their label was printed.
         if stated is not None and stated.end_us > seen_us:
             start_us = max(stated.start_us, seen_us)
-            return self._within(row, Span(start_us, stated.end_us, name if stated.name else ""))
+            # A date whose day and month can be swapped spans both of its readings.
+            is_one_day = min(stated.end_us, spans.now_us) - stated.start_us < 2 * DAY_US
+            span = Span(start_us, stated.end_us, name if stated.name else "", is_one_day)
+            return self._within(row, span)
         if ordered is None and self._table.options.occurred_at is not None:
             return replace(row, is_placed=True)
         start_us = seen_us or (ordered or spans.undated).start_us
-        span = Span(start_us, spans.open_end_us, name)
+        begins_on_order_date = ordered is not None and not seen_us
+        span = Span(start_us, spans.open_end_us, name, begins_on_order_date)
         row = self._within(row, span)
         is_old = reserved is None and spans.now_us - start_us > USUAL_WAIT_US
         if ordered and (is_old or self._is_order_date_chosen):
             # Any time in the span gives the same stock, but reports need these on their own days.
-            row = replace(row, about=replace(row.about, occurred=spans.narrowed(span).start_us))
+            time_us = spans.narrowed(span).start_us
+            if begins_on_order_date:
+                time_us = spans.own_time_us(span) or time_us
+            row = replace(row, about=replace(row.about, occurred=time_us))
         return row
 
     def _stated(self, order: FileOrder, row: ImportRow) -> Span | None:

@@ -204,6 +204,8 @@ class OrderCommands:
         about = back.row.about
         unlisted = self.unlisted_in(order.reference)
         document = self.mark_of(back.row)._replace(recorded_units=recorded_units)
+        if back.span is not None:  # The row's date is that of the sale.
+            document = document._replace(dated_us=None)
         mark = ImportMark(self.import_id, back.row.day, unlisted=unlisted, document=document)
         occurred = back.moved_us or about.occurred
         return Metadata(reason, order.reference, mark.note(about.note), occurred)
