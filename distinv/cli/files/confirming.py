@@ -244,6 +244,14 @@ def _read_entry(quitting: Sequence[str] = (*_QUIT, *_NO)) -> str:
     return line.strip()
 
 
+def is_confirmed(question: str) -> bool:
+    """Ask a question that needs a yes. Raises Unattended."""
+    say(f"{question} [y/n]")
+    sys.stdout.flush()
+    _wait_for_person()
+    return sys.stdin.readline().strip().lower() in _YES
+
+
 def _setting(name: str, value: str, *, has_columns: bool) -> dict[str, Any] | None:
     """Return the change that NAME=VALUE means, or None if invalid. An empty value resets NAME."""
     if name in ("encoding", "decimal"):

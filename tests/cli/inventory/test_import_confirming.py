@@ -33,10 +33,11 @@ def unattended(shop, file):
 def at_terminal(one_server, file):
     """Return a function that imports the file, types lines and then Ctrl+D."""
 
-    def run(*lines, end="\x04", kind="set", options=()):
+    def run(*lines, end="\x04", kind="set", options=(), undo=None):
         ours, theirs = pty.openpty()
         os.write(ours, "\n".join([*lines, end]).encode())
-        command = [sys.executable, "-c", WITHOUT_WAIT, "import", file, "--kind", kind, *options]
+        subject = ["--undo", undo] if undo else [file, "--kind", kind]
+        command = [sys.executable, "-c", WITHOUT_WAIT, "import", *subject, *options]
         with subprocess.Popen(
             [*command, *one_server.client_arguments], stdin=theirs, stdout=theirs, stderr=theirs
         ) as process:
@@ -168,6 +169,19 @@ def test_replaces_is_previewed_confirmed_and_reported(shop, file, at_terminal):
     assert (status, on_hand(shop, "hilla")) == (0, 22)
     assert note in shown.partition("import id: ")[2]
     assert "1 already applied" in shop(*command, *options).out
+
+
+@pytest.mark.slow
+def test_undo_of_a_corrected_file_is_confirmed_first(shop, file, at_terminal):
+    stocked(shop, "puolukka")
+    command = "import", str(file), "--kind", "receive", "--json"
+    file.write_text("sku,quantity\npuolukka,120\n")
+    wrong = shop(*command).json["import_id"]
+    file.write_text("sku,quantity\npuolukka,12\n")
+    corrected = shop(*command, "--replaces", wrong).json["import_id"]
+    status, shown = at_terminal("n", undo=corrected)
+    assert (status, "neither version" in shown, on_hand(shop, "puolukka")) == (2, True, 22)
+    assert (at_terminal("y", undo=corrected)[0], on_hand(shop, "puolukka")) == (0, 10)
 
 
 @pytest.mark.slow

@@ -33,7 +33,7 @@ def run(store, distinv, tmp_path, monkeypatch):
     monkeypatch.setattr(confirming, "_wait_for_person", lambda: print("TIME LIMIT"))
 
     def run(text, options, *typed, encoding="utf-8"):
-        monkeypatch.setattr(import_run, "_is_attended", lambda options: bool(typed))
+        monkeypatch.setattr(import_run, "is_attended", lambda options: bool(typed))
         monkeypatch.setattr("sys.stdin", io.StringIO("\n".join([*typed, ""])))
         file = tmp_path / "file.csv"
         file.write_bytes(text if isinstance(text, bytes) else text.encode(encoding))

@@ -2,7 +2,7 @@
 
 from datetime import datetime, timedelta
 from random import Random
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 from support.files.deliveries import DAY_US, NOTE, PLAIN, DeliveryShop
@@ -13,6 +13,7 @@ from distinv.files.booking.documents import deliveries, screening
 from distinv.files.booking.history.booked_rows import rows_in
 from distinv.files.booking.history.marks import read_mark
 from distinv.files.booking.jobs import batching
+from distinv.files.booking.jobs.batches import BatchImport
 from distinv.model import datetime_of
 
 DATED = f"date,{NOTE}"
@@ -356,3 +357,161 @@ def test_late_correction_under_an_order_number_asks_if_the_day_is_the_same(shop)
     shop.now.now_us += 3 * DAY_US
     shop.answer(headings, "7,A,10 7,B,6", "book the difference")
     assert shop.received() == [10, 6, 0]
+
+
+# --- rows that are left out ---------------------------------------------------------------------
+
+
+def test_corrected_note_is_not_taken_for_goods_that_were_received_by_hand(shop):
+    shop.expect({"A": 100}, reference="PO-7")
+    wrong = shop.deliver(NOTE, "7,A,50", against="PO-7")
+    shop.receive({"A": 20}, against="PO-7", reference="8")
+    report = shop.deliver(NOTE, "7,A,48", replaces=wrong.import_id)
+    assert (report.replaces, shop.received()) == (wrong.import_id, [68, 0, 0])
+
+
+@pytest.mark.parametrize("dry_run", [False, True])
+@pytest.mark.parametrize("rows", ["7,A,48", "9,A,48", "7,A,48 9,A,5"])
+def test_answer_that_skips_the_corrected_note_undoes_nothing(shop, rows, dry_run):
+    shop.expect({"A": 100}, reference="PO-7")
+    wrong = shop.deliver(NOTE, "7,A,50", against="PO-7")
+    options = {"against": "PO-7", "documents": {"PO-7": "skip"}, "dry_run": dry_run}
+    with pytest.raises(InvalidRequest, match="line 2 is skipped"):
+        shop.deliver(NOTE, rows, replaces=wrong.import_id, **options)
+    assert shop.received() == [50, 0, 0]
+
+
+@pytest.mark.parametrize("rows", ["7,A,4B 7,B,3", "7,X,48 7,B,3"])
+def test_rejection_of_a_corrected_row_undoes_nothing(shop, rows):
+    wrong = shop.deliver(NOTE, "7,A,50 7,B,3")
+    with pytest.raises(InvalidRequest):
+        shop.deliver(NOTE, rows, replaces=wrong.import_id, on_error="skip")
+    assert shop.received() == [50, 3, 0]
+
+
+def test_corrected_adjustment_that_lacks_stock_undoes_nothing(shop):
+    wrong = shop.deliver(PLAIN, "A,-5", "adjust")
+    with pytest.raises(InvalidRequest, match="not enough stock"):
+        shop.deliver(PLAIN, "A,-500", "adjust", replaces=wrong.import_id, on_error="skip")
+    assert shop.received() == [-5, 0, 0]
+
+
+@pytest.mark.parametrize("units", [0, 48])
+def test_line_that_replaces_nothing_can_be_rejected(shop, units):
+    wrong = shop.deliver(NOTE, "7,A,50 7,B,x", on_error="skip")
+    shop.deliver(NOTE, f"7,A,{units} 7,B,x", replaces=wrong.import_id, on_error="skip")
+    assert shop.received() == [units, 0, 0]
+
+
+def test_corrected_note_is_no_repeat_of_another_file(shop):
+    wrong = shop.deliver(NOTE, "7,A,50")
+    shop.deliver(f"{NOTE},note", "7,A,48,pallet", repeated_file="book")
+    shop.deliver(NOTE, "7,A,48", replaces=wrong.import_id)
+    assert shop.received() == [96, 0, 0]
+
+
+def test_further_note_of_a_corrected_file_is_still_screened(shop):
+    shop.deliver(NOTE, "8,A,5 8,C,9")
+    wrong = shop.deliver(NOTE, "7,A,50 7,B,3")
+    shop.deliver(NOTE, "7,A,48 8,A,5 8,C,9", replaces=wrong.import_id)
+    assert shop.received() == [53, 0, 9]
+
+
+def test_note_of_another_import_replaces_nothing(shop):
+    shop.deliver(f"{NOTE},note", "8,C,9,pallet")
+    wrong = shop.deliver(NOTE, "7,A,50")
+    with pytest.raises(InvalidRequest, match="is skipped"):
+        shop.deliver(NOTE, "8,C,9", replaces=wrong.import_id)
+    assert shop.received() == [50, 0, 9]
+
+
+def test_rejected_lines_complete_their_import_despite_replaces(shop):
+    rest = shop.folder / "rest.csv"
+    first = shop.deliver(NOTE, "7,A,5 7,B,3O", on_error="skip", refused_to=rest)
+    rejected = rest.read_text()
+    rest.write_text(rejected.replace("3O", "30"))
+    second = shop.import_file(rest, kind="receive", replaces=first.import_id)
+    assert (second.replaces, shop.received()) == (None, [5, 30, 0])
+    rest.write_text(rejected.replace("3O", "3"))
+    shop.import_file(rest, kind="receive", replaces=second.import_id)
+    assert shop.received() == [5, 3, 0]
+
+
+# --- the original comes again -------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("days", [0, 3])
+@pytest.mark.parametrize("import_id", [None, "monday"])
+def test_replaced_import_counts_as_booked_while_a_successor_stands(shop, import_id, days):
+    latest = shop.deliver(NOTE, "7,A,50", import_id=import_id)
+    for units in 48, 47:
+        latest = shop.deliver(NOTE, f"17,A,{units}", replaces=latest.import_id)
+        shop.now.now_us += days * DAY_US
+        # As with any booked file that the ledger no longer shows, a later repeat is asked about.
+        skips = {"repeated_file": "skip"} if days and not import_id else {}
+        report = shop.deliver(NOTE, "7,A,50", import_id=import_id, **skips)
+        assert (report.replayed, shop.received()) == (1, [units, 0, 0])
+    shop.undo_import(latest.import_id)
+    shop.deliver(NOTE, "7,A,50", import_id=import_id)
+    assert shop.received() == [50, 0, 0]
+
+
+@pytest.mark.parametrize(("label", "units"), [("skip", 48), ("book", 98)])
+def test_replaced_file_without_a_number_may_later_be_further_goods(shop, label, units):
+    shop.deliver(PLAIN, "A,48", replaces=shop.deliver(PLAIN, "A,50").import_id)
+    shop.now.now_us += 7 * DAY_US
+    shop.answer(PLAIN, "A,50", label)
+    assert shop.received() == [units, 0, 0]
+
+
+def test_id_of_a_replaced_import_is_refused_for_other_rows(shop):
+    shop.deliver(NOTE, "7,A,50", import_id="monday")
+    shop.deliver(NOTE, "7,A,48", replaces="monday")
+    with pytest.raises(ImportRejected, match="already used for different rows"):
+        shop.deliver(NOTE, "8,B,1", import_id="monday")
+
+
+@pytest.mark.parametrize("import_id", [None, "monday"])
+@pytest.mark.parametrize("dry_run", [False, True])
+def test_replaced_delivery_of_an_order_is_not_booked_again(shop, import_id, dry_run):
+    shop.expect({"A": 100}, reference="PO-7")
+    options = {"against": "auto", "import_id": import_id}
+    shop.deliver(NOTE, "7,A,48", replaces=shop.deliver(NOTE, "7,A,50", **options).import_id)
+    assert shop.deliver(NOTE, "7,A,50", dry_run=dry_run, **options).replayed == 1
+    assert shop.received() == [48, 0, 0]
+
+
+@pytest.mark.parametrize("import_id", [None, "monday"])
+def test_interrupted_import_is_not_resumed_after_its_replacement(shop, monkeypatch, import_id):
+    monkeypatch.setattr(batching, "BATCH_ROWS", 1)
+    with monkeypatch.context() as patch:
+        patch.setattr(BatchImport, "_create_items", AsyncMock(side_effect=[None, InterruptedError]))
+        with pytest.raises(InterruptedError):
+            shop.deliver(NOTE, "7,A,50 7,B,3", import_id=import_id)
+    shop.deliver(NOTE, "7,A,48 7,B,3", replaces=read_mark(last_entry(shop).note).import_id)
+    shop.deliver(NOTE, "7,A,50 7,B,3", import_id=import_id)
+    assert shop.received() == [48, 3, 0]
+
+
+def test_original_can_replace_its_successor(shop):
+    shop.deliver(NOTE, "7,A,50", import_id="monday")
+    corrected = shop.deliver(NOTE, "7,A,48", replaces="monday")
+    shop.deliver(NOTE, "7,A,50", import_id="monday", replaces=corrected.import_id)
+    shop.deliver(NOTE, "7,A,50", import_id="monday")
+    assert shop.received() == [50, 0, 0]
+
+
+def test_replacement_that_has_been_replaced_is_not_booked_again(shop):
+    wrong = shop.deliver(NOTE, "7,A,50")
+    second = shop.deliver(NOTE, "7,A,48", replaces=wrong.import_id)
+    third = shop.deliver(NOTE, "7,A,47", replaces=second.import_id)
+    with pytest.raises(InvalidRequest, match=f"{third.import_id} has already replaced"):
+        shop.deliver(NOTE, "7,A,48", replaces=wrong.import_id)
+
+
+def test_undo_of_a_corrected_file_says_that_neither_version_stays(shop):
+    wrong = shop.deliver(NOTE, "7,A,50")
+    assert not shop.undo_import(wrong.import_id, dry_run=True).notes
+    corrected = shop.deliver(NOTE, "7,A,48", replaces=wrong.import_id)
+    (note,) = shop.undo_import(corrected.import_id, dry_run=True).notes
+    assert "neither version" in note

@@ -48,12 +48,16 @@ class Attempt(NamedTuple):
 async def attempt_of(backend: Backend, import_id: str, kind: str) -> Attempt:
     """Look up an id, or its successor if it has been undone."""
     import_id, undone = await id_after_undos(backend, import_id, kind)
+    return Attempt(import_id, undone, await begun_us_of(backend, import_id))
+
+
+async def begun_us_of(backend: Backend, import_id: str) -> int | None:
     # The no-op 0 takes the place of a skipped batch 1.
     sent = await sent_batches(backend, import_id, (0, 1))
     times_us = [
         backend.clock_us() if each is None else time_us_of(each.at) for each in sent.values()
     ]
-    return Attempt(import_id, undone, min(times_us, default=None))
+    return min(times_us, default=None)
 
 
 async def attempts_of(

@@ -367,15 +367,22 @@ class Deliveries:
         table = self._table
         shelf = Shelf(chosen.import_id)
         numbers = {new.number for new in self._documents if new.number}
+        own_ids = {attempt.import_id for attempt in attempts}
+        corrected = {(row.number, row.mark.document.key) for row in self.replaced}
+        is_one_correction = self.document_count == 1 and numbers <= {each for each, _ in corrected}
         for row in self.booked:
             entry = row.entry
-            number = "" if entry.reference == UNNUMBERED else entry.reference or ""
+            number = row.number
             # The correction of a delivery is an adjustment that names the delivery's origin.
             is_correction = table.kind == "receive" and row.mark.document.origin
             if entry.kind != table.kind and not is_correction:
                 continue
             # The option `after_undo` settles what an undo has left of this file.
             if row.mark.import_id in (*chosen.undone, table.options.replaces):
+                continue
+            # A note that takes the place of a replaced one is no repeat of another file.
+            is_corrected = is_one_correction or (number, row.mark.document.key) in corrected
+            if corrected and is_corrected and row.mark.import_id not in own_ids:
                 continue
             if number not in numbers and self._precedes_original(row):
                 continue

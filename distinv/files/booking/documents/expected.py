@@ -41,7 +41,7 @@ from distinv.inventory.protocol.reasons import may_settle_record
 from distinv.inventory.protocol.rejections import Reason, reason_of
 from distinv.model import MAIN, NO_RECORD, Incoming, Question, datetime_of
 
-_ENTERED = Message("whose goods were already entered")
+ENTERED = Message("whose goods were already entered")
 _WITHOUT_RECORD = Message("book them without an order or shipment")
 INCOMING = "incoming"
 """The kind of the questions about one record."""
@@ -230,7 +230,7 @@ class ExpectedGoods:
 
     def _skip(self, rows: Iterable[ImportRow]) -> None:
         for row in rows:
-            self._tally.ignore(row.line, _ENTERED)
+            self._tally.ignore(row.line, ENTERED)
 
     # --- the rows that are still to be booked -----------------------------------------------------
 
@@ -500,7 +500,10 @@ class ExpectedGoods:
         last = await self._history.last_delivery_of(record)
         if import_id in last.import_ids:
             return doubts  # This run only continues the last delivery.
-        if not last.import_ids or await self._never_imported(record, received, last):
+        is_by_hand = not last.import_ids or await self._never_imported(record, received, last)
+        is_one_note = len(set(map(self._note_of, note))) == 1
+        is_correction = is_one_note and received <= self._undone[name].keys()
+        if is_by_hand and not is_correction:
             doubts.append(Message("goods for {name!r} were already received by hand", name=name))
         elif surplus_of(record, note):
             doubts.append(Message("the file has more than is outstanding on {name!r}", name=name))

@@ -16,6 +16,7 @@ from distinv.api.many_lists import rows_of_each
 from distinv.api.paging import pages
 from distinv.files.booking.history.marks import (
     NO_MARK,
+    UNNUMBERED,
     ImportMark,
     imported_kind,
     read_mark,
@@ -41,6 +42,11 @@ class BookedRow(NamedTuple):
     @property
     def level(self) -> LevelKey:
         return self.entry.sku, self.entry.location
+
+    @property
+    def number(self) -> str:
+        """The number of the row's document, or ""."""
+        return "" if self.entry.reference == UNNUMBERED else self.entry.reference or ""
 
     @property
     def booked_us(self) -> int:

@@ -271,6 +271,8 @@ class ImportHistory:
         run.batches.add(batch.number)
         run.time_us = command.time_us
         run.actor = command.actor
+        if batch.number and run.replaces is None:
+            run.replaces = read_mark(command.operations[0].about.note).document.file.replaces
         if command.key.startswith(ORDER_KEY) or _is_numbered_sale(batch, command):
             run.has_orders = True
         # An import without keys uses one only for a batch in which no note names the import.

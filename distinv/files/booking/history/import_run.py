@@ -180,6 +180,8 @@ class Run:
         """Ids of the later imports that have booked a difference to one of its documents."""
         self.replaced_by: list[str] = []
         """Ids of the later imports that have taken its place."""
+        self.replaces: str | None = None
+        """The id of the import whose place it has taken."""
         self.discarded_stocktakes: set[int] = set()
         self.units: dict[str, tuple[str, int] | None] = {}
         """Unit and scale of each moved item at the time, or None if the history lacks them."""

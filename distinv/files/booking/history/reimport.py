@@ -72,6 +72,14 @@ async def was_used(backend: Backend, key: str) -> bool:
         return True
 
 
+async def successor_of(backend: Backend, import_id: str) -> str:
+    """Return the booked import that has replaced this one, directly or through others, or ""."""
+    run = (await ImportHistory.read(backend, import_id)).run
+    if standing := run.standing(run.replaced_by):
+        return standing[-1]
+    return await successor_of(backend, run.replaced_by[-1]) if run.replaced_by else ""
+
+
 class StillBooked(NamedTuple):
     """The part of undone imports that their undos did not take off the stock."""
 

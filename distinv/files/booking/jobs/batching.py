@@ -24,7 +24,7 @@ from distinv.errors import (
 from distinv.files.booking.documents.attempts import Attempt, sent_batches
 from distinv.files.booking.documents.continued import continue_spans
 from distinv.files.booking.documents.deliveries import Deliveries
-from distinv.files.booking.documents.expected import ExpectedGoods
+from distinv.files.booking.documents.expected import ENTERED, ExpectedGoods
 from distinv.files.booking.history.booked_rows import BookedRow
 from distinv.files.booking.history.marks import (
     NO_FILE,
@@ -246,6 +246,10 @@ class BatchedFile(Import):
             await self._take_attempt(attempt, is_booked=is_booked)
         else:
             self.plan = await deliveries.plan_for_id(self._attempt, rows_by_batch)
+        if self.import_id == self._superseded_id:  # The successor also has its unsent rows.
+            sent = await sent_batches(backend, self.import_id, range(1, len(lines) + 1))
+            for number in range(1, len(lines) + 1):
+                self.plan.leave_out(() if number in sent else lines[number - 1])
         deliveries.keep_spans(self.plan)
         self._compared_rows = deliveries.booked
         continue_spans(self._table, self.plan)
@@ -256,6 +260,15 @@ class BatchedFile(Import):
         if self._has_begun and self._run.dry_run:  # The preview leaves out what has been sent.
             for number in await sent_batches(backend, self.import_id, range(1, len(lines) + 1)):
                 self.tally.accept(self.plan.leave_out(lines[number - 1]), replayed=True)
+
+    def skipped_lines(self) -> set[int]:
+        """Return the lines of a corrected file that are taken for goods which are booked."""
+        lines = {line for line, reason in self.tally.ignored.items() if reason == ENTERED}
+        begun_us = max(each.begun_us or 0 for each in (self._attempt, *self._attempts))
+        # If this very file has followed the original, its booked rows can replace that.
+        if begun_us < self.replaced_rows[0].booked_us:
+            lines.update(self.plan.booked_lines())
+        return lines
 
     def _arrived_rows(self) -> list[ImportRow]:
         """Return the valid rows that are not yet booked, and reject those of over a day ahead.
@@ -371,13 +384,13 @@ class BatchedFile(Import):
 
     def active_rows(self) -> Iterator[ImportRow]:
         """Yield the rows that are not ignored, even if an earlier run has booked them."""
-        for row in self.plan.applied_to(self._rows_to_book()):
+        for row in self.plan.applied_to(self.rows_to_book()):
             if row.line not in self.tally.ignored:  # A rejection may be due to the missing time.
                 yield row
 
     def _chunks(self) -> Iterator[list[ImportRow]]:
         """Split the rows by count and size. The same rows always give the same chunks."""
-        rows = self._rows_to_book()
+        rows = self.rows_to_book()
         if self.kind.name == "items" and self._table.heading_for("components"):
             # A kit needs its parts to exist.
             ordinary = (row for row in rows if not _defines_kit(row))

@@ -19,11 +19,16 @@ from distinv.api.paging import AsyncStream
 from distinv.api.query_builders import UnknownNames
 from distinv.errors import InsufficientStock, InvalidRequest, UnknownItem, UnknownLocation
 from distinv.files.booking.counts.moved import span_of
-from distinv.files.booking.documents.attempts import Attempt, attempt_of, attempts_of
+from distinv.files.booking.documents.attempts import Attempt, attempt_of, attempts_of, begun_us_of
 from distinv.files.booking.documents.deliveries import has_order_dates
 from distinv.files.booking.documents.plan import Plan
 from distinv.files.booking.history.marks import NO_FILE, DocumentMark, FileMark, recorded_name
-from distinv.files.booking.history.reimport import StillBooked, id_after_undos, still_booked
+from distinv.files.booking.history.reimport import (
+    StillBooked,
+    id_after_undos,
+    still_booked,
+    successor_of,
+)
 from distinv.files.booking.jobs.first_pass import FirstPass
 from distinv.files.booking.jobs.spool import Spool
 from distinv.files.booking.report.column_uses import column_uses
@@ -166,6 +171,8 @@ class Import(ABC):
         self._booked = StillBooked()
         """Changes that the undo of an earlier import has left, and that are not repeated."""
         self._variant_skus: Mapping[tuple[str, str], str] = {}
+        self._superseded_id = ""
+        """The earlier import of this file or id whose corrected version is booked instead."""
         # A rerun recognizes a reordered batch in the history, which needs a single cluster.
         self._may_reorder = kind.name == "adjust" and not backend.is_partitioned
 
@@ -219,13 +226,26 @@ class Import(ABC):
             # Orders are not sent as numbered batches. The ledger shows which of them are booked.
             self.import_id, _ = await id_after_undos(backend, self.import_id, kind)
         elif self._run.import_id or kind == "count":
-            await self._continue_as(await attempt_of(backend, self.import_id, kind))
+            attempt = await attempt_of(backend, self.import_id, kind)
+            await self._continue_as(await self._replaced_before(attempt) or attempt)
         else:
             self._attempts = await attempts_of(backend, self.import_id, kind)
+            if replaced := await self._replaced_before(self._attempts[-1]):
+                self._attempts = [*self._attempts[:-1], replaced, self._attempts[-1]]
             *begun, fresh = self._attempts
             # Movements may be further goods, which is decided once their rows are known.
             is_retry = bool(begun) and (kind != "items" or begun[-1].is_recent(backend.clock_us()))
             await self._continue_as(begun[-1] if is_retry else fresh)
+
+    async def _replaced_before(self, attempt: Attempt) -> Attempt | None:
+        """Return the undone import that an attempt would follow, if it still counts as booked."""
+        if not attempt.undone or attempt.begun_us is not None or self._table.options.replaces:
+            return None
+        *undone, import_id = attempt.undone
+        if self.kind.name not in MOVEMENT_KINDS or not await successor_of(self._backend, import_id):
+            return None
+        self._superseded_id = import_id
+        return Attempt(import_id, undone, await begun_us_of(self._backend, import_id))
 
     async def _continue_as(self, attempt: Attempt) -> None:
         """Take an attempt's id, and find what its undone predecessors have left booked."""
@@ -312,6 +332,7 @@ class Import(ABC):
         self._units.infer_unit(self._spool)
         # An import that skips wrong lines can leave it to the servers to find shortages.
         is_strict = self._run.dry_run or self._run.on_error == "stop"
+        is_strict |= self._table.options.replaces is not None  # It would be too late for the undo.
         self.preview = Preview(
             self._backend,
             self.kind.name,
@@ -441,7 +462,7 @@ class Import(ABC):
             check_kit_row(row, parts, self.kind)
         return row
 
-    def _rows_to_book(self) -> Iterator[ImportRow]:
+    def rows_to_book(self) -> Iterator[ImportRow]:
         """Yield the rows as `_rows` does, but with the parts of kits. A stock list books no kit."""
         if self.kind.name == "set" or not self._names.kits:
             return self._rows()
@@ -544,6 +565,7 @@ class Import(ABC):
             doubts=tuple(self._table.doubts),
             questions=tuple(self.tally.questions.values()),
             incoming=self.incoming,
+            replaces=self._table.options.replaces,
         )
 
     def _id_of_documents(self) -> str:
@@ -641,7 +663,7 @@ class Import(ABC):
         """The last line that adds stock to each level, in a file of adjustments."""
         if self.kind.name != "adjust":
             return {}
-        return {key_of(row): row.line for row in self._rows_to_book() if row.quantity > 0}
+        return {key_of(row): row.line for row in self.rows_to_book() if row.quantity > 0}
 
 
 def in_parts[T](

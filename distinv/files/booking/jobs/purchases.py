@@ -90,7 +90,7 @@ class PurchaseImport(BatchImport):
         given = self._table.options.named_record
         default = self._run.upload.reference or number_in_titles(self._table)
         orders = defaultdict(list)
-        for row in self._rows_to_book():
+        for row in self.rows_to_book():
             if not self.tally.is_excluded(row.line):
                 orders[given or row.about.reference or default].append(row)
         return orders

@@ -62,6 +62,10 @@ from distinv.model import MAIN, Line, UndoReport
 _BATCH_ITEMS = 50
 """Maximum number of items per command."""
 
+REMOVES_BOTH_VERSIONS = Message(
+    "this import has replaced another, which stays undone, so the undo leaves neither version "
+    "booked; to get the original back, import its file again"
+)
 _VALUES_SHOWN = 10
 _ROUNDS_MAX = 100
 """Limit for undoing returns, in case a level has a gram left and a ton was returned."""
@@ -185,6 +189,8 @@ class Undo:
             self._notes.append(note)
         if run.is_undone:
             self._notes.append(Message("this import was undone before, entirely or in part"))
+        elif run.replaces:
+            self._notes.append(REMOVES_BOTH_VERSIONS)
         if self._history.unmarked_seqs:
             self._notes.append(unmarked_note(self._history))
         if run.has_goods:

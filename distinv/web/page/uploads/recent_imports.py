@@ -56,6 +56,8 @@ class RecentImport:
     is_whole: bool = False
     """Whether its last batch is booked."""
     is_replaced: bool = False
+    is_correction: bool = False
+    """Whether it has replaced another import."""
     stocktake: int | None = None
     undo_seq: int = 0
     undo: UndoReport | None = None
@@ -78,6 +80,7 @@ class RecentImport:
         if command.key.startswith(ORDER_KEY):  # It may only have reserved or cancelled an order.
             self.kinds.add("orders")
         self.file_name = self.file_name or file.name
+        self.is_correction = self.is_correction or bool(file.replaces)
         self.is_whole = self.is_whole or not file.has_more
         for effect in command.operations:
             if effect.kind in _KIND_OF_EFFECT:

@@ -73,7 +73,7 @@ async def preview(visit: Visit, upload: UploadedFile) -> None:
         report = await _preview_with_likely_names(visit, upload)
         if upload.is_location_preset and not upload.follows_earlier_booking:
             report = await _follow_earlier_orders(visit, upload, report)
-        if kind in ("receive", "adjust") and not upload.options.get("replaces"):
+        if kind in ("receive", "adjust") and not report.replaces:
             await _find_earlier_booking(visit, upload, report)
         if upload.earlier_location or upload.earlier_time:
             report = await _import(visit, upload, dry_run=True)

@@ -219,3 +219,26 @@ async def test_ledger_shows_a_note_without_its_mark(tab, import_file, import_id,
     for path in "/ui/history", "/ui/article?sku=MUG", f"/ui/booking?seq={report.seq}":
         assert "top shelf" in await visit(tab, path)
         assert "(document" not in tab.text
+
+
+async def test_rejected_lines_complete_their_import_as_a_corrected_file(
+    tab, client, import_file, tmp_path
+):
+    rest = tmp_path / "rest.csv"
+    await import_file(NUMBERED.format(7) + "7,CUP,3O\n", on_error="skip", refused_to=rest)
+    await visit(tab)
+    preview = await correct(tab, rest.read_text().replace("3O", "3"))
+    assert "complete their import" in preview
+    assert "This file replaces" not in preview
+    assert "was undone" not in await tab.press("Book the file")
+    assert await stock(client) == {"MUG": 12, "CUP": 3}
+
+
+async def test_undo_of_a_corrected_file_is_explained_beforehand(tab, import_file):
+    warning = "Undo removes both versions"
+    wrong = await import_file(HEADINGS + "MUG,120\n")
+    assert warning not in await visit(tab, f"/ui/import?id={wrong.import_id}")
+    await correct(tab, HEADINGS + "MUG,12\n")
+    assert warning in await tab.press("Book the file")
+    import_id = re.search(r"Import id: (\w+)", tab.text)[1]
+    assert warning in await visit(tab, f"/ui/import?id={import_id}")
