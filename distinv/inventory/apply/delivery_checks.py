@@ -5,7 +5,7 @@ They apply only if `Transaction.books_once`. None of them changes anything, so
 """
 
 from collections import Counter, defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 
 from distinv.config import SECOND
@@ -16,8 +16,8 @@ from distinv.inventory.apply.timeline import Timeline
 from distinv.inventory.apply.transaction import OperationRejected, Transaction
 from distinv.inventory.ledger.ledger_index import key_use
 from distinv.inventory.protocol.commands import Kind, Metadata
-from distinv.inventory.protocol.history import PAGE_KEY, UNNUMBERED, Record
-from distinv.inventory.protocol.incoming import IncomingChange, IncomingRow
+from distinv.inventory.protocol.history import PAGE_KEY, UNNUMBERED, Effect, Record
+from distinv.inventory.protocol.incoming import Figure, IncomingChange, IncomingRow
 from distinv.inventory.protocol.rejections import Reason
 from distinv.inventory.protocol.rules import GRACE_US
 from distinv.inventory.state.cells import LevelCell
@@ -120,7 +120,8 @@ def _equal_delivery(
         if record is None or all(effect.about.reference != number for effect in record.effects):
             continue
         charge_pass(transaction, record)
-        deliveries = list(_deliveries_in(record, row, number))
+        received = _movements(record.effects, row, "received")
+        deliveries = [moved for moved, about in received if about.reference == number]
         import_id = _import_id_of(record)
         if not deliveries or (import_id and import_id == own_import_id):
             continue
@@ -136,17 +137,18 @@ def _equal_delivery(
     return None
 
 
-def _deliveries_in(record: Record, row: IncomingRow, number: str) -> Iterator[Counter[str]]:
-    """Yield the units of each operation that has received goods for a record under a number."""
+def _movements(
+    effects: Iterable[Effect], row: IncomingRow, figure: Figure
+) -> Iterator[tuple[Counter[str], Metadata]]:
+    """Yield the units and metadata of each movement that has added to a figure of a record."""
     change = None
-    for effect in record.effects:
+    for effect in effects:
         if isinstance(effect.subject, IncomingChange):
             change = effect.subject
         elif change and effect.kind in (Kind.RECEIVE, Kind.TRANSFER, Kind.REVERSE):
-            is_delivery = change.figure == "received" and effect.kind != Kind.REVERSE
-            is_for_row = change.row.reference == row.reference
-            if is_delivery and is_for_row and effect.about.reference == number:
-                yield Counter(change.moved)
+            is_wanted = change.row.reference == row.reference and change.figure == figure
+            if is_wanted and effect.kind != Kind.REVERSE:
+                yield Counter(change.moved), effect.about
             change = None
 
 
@@ -205,18 +207,13 @@ def _departure(transaction: Transaction, shipment: IncomingRow) -> tuple[int, bo
     booking = Timeline.of(transaction).booking(shipment.created_seq)
     if booking is None:  # It is archived or lost.
         return shipment.created_us, False
-    change = None
-    for effect in booking.effects:
-        if isinstance(effect.subject, IncomingChange):
-            change = effect.subject
-        elif effect.kind == Kind.TRANSFER and change and change.row.reference == shipment.reference:
-            time_us = effect.about.occurred_at_us
-            if time_us is None or time_us > shipment.created_us:
-                break
-            # The page's queue gives each entry the moment of the click. Typed times are in minutes.
-            is_queued = _key_of(booking.record).startswith(PAGE_KEY) and time_us % _MINUTE_US
-            return time_us, not is_queued
-    return shipment.created_us, False
+    dispatches = _movements(booking.effects, shipment, "expected")
+    time_us = next((about.occurred_at_us for _, about in dispatches), None)
+    if time_us is None or time_us > shipment.created_us:
+        return shipment.created_us, False
+    # The page's queue gives each entry the moment of the click. Typed times are in minutes.
+    is_queued = _key_of(booking.record).startswith(PAGE_KEY) and time_us % _MINUTE_US
+    return time_us, not is_queued
 
 
 def _count_times(transaction: Transaction, cell: LevelCell) -> list[int]:
