@@ -4,7 +4,7 @@ import pytest
 from support.dated_shop import hour
 from support.files.waiting_shop import WaitingShop
 
-from distinv import AnswerNeeded, InvalidRequest, PermissionDenied, Unavailable
+from distinv import AnswerNeeded, ImportRejected, InvalidRequest, PermissionDenied, Unavailable
 from distinv.files.booking import time_checks
 from distinv.files.booking.jobs import batching
 
@@ -57,12 +57,18 @@ def test_count_during_an_import_includes_its_goods(shop, import_with, kind, opti
     assert (shop.mugs, shop.level("CUP").on_hand) == (mugs, 20)
 
 
-@pytest.mark.parametrize("minutes", [2, 10])
-@pytest.mark.parametrize("happened", [False, True])
+@pytest.mark.parametrize(("minutes", "happened"), [(2, True), (10, False), (10, True)])
 def test_count_during_an_import_includes_dated_goods_once(shop, import_with, minutes, happened):
     lines, mugs = FILES["receive"]
     moved = hour(15 - minutes / 60)
     import_with(lambda: shop.count_mugs(mugs), lines, occurred_at=moved, happened=happened)
+    assert shop.mugs == mugs
+
+
+def test_count_during_an_import_refuses_goods_under_five_minutes_old(shop, import_with):
+    lines, mugs = FILES["receive"]
+    with pytest.raises(ImportRejected, match="pass happened=True"):
+        import_with(lambda: shop.count_mugs(mugs), lines, occurred_at=hour(15 - 2 / 60))
     assert shop.mugs == mugs
 
 

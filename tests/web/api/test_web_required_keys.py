@@ -32,7 +32,7 @@ async def stocked(call):
     await call("POST", "/receive", {"lines": {"MUG": 5}})
     await call("POST", "/reservations", {"lines": {"MUG": 3}})
     await call("POST", "/counts", {})
-    await call("POST", "/expect", ONE | {"reference": "PO-1"})
+    await call("POST", "/expect", ONE | {"reference": "PO-1", "location": "annex"})
     return call
 
 

@@ -16,7 +16,7 @@ from distinv.api.reorder_points import thresholds_after
 from distinv.entry import Voter, VoterSet, encode_voters
 from distinv.errors import BadDatagram, InvalidRequest
 from distinv.inventory.apply.machine import StateMachine
-from distinv.inventory.protocol.commands import decode_command_untrusted
+from distinv.inventory.protocol.commands import LineRow, Receive, decode_command_untrusted
 from distinv.inventory.protocol.queries import EntryKey, FormerUnitsQuery
 from distinv.model import Reservation
 from distinv.testing.reference.archiving import archive_call
@@ -235,6 +235,7 @@ def sample_queries() -> Sequence[PreparedQuery[Any]]:
         query_builders.named_item_rows(["apple", "nothing"]),
         query_builders.list_uncounted(1, since=datetime(2026, 1, 1, tzinfo=UTC)),
         thresholds_after(None),
+        query_builders.delivery_checks(Receive((LineRow("apple", 1),), "main"), "key", 0),
         PreparedQuery(
             FormerUnitsQuery((EntryKey(3, "apple", "main", 1, 1),)), lambda answer: answer.measures
         ),
