@@ -1,5 +1,7 @@
 """The reference of an open record, in a title or in a column that the import does not read."""
 
+import json
+
 import pytest
 from support.files.text_imports import TextImporter
 
@@ -39,6 +41,10 @@ def answers(files, text, kind="receive", **options):
         ("Your order no.,1007\n\nSKU,Qty\nMUG,20\n", "1007"),
         (NOTE.replace("PO-7", "1007"), "1007"),
         ("Transfer,SKU,Qty\n1007,MUG,20\n", "1007"),
+        ("SKU,Qty,Remarks\nMUG,20,PO-7\n", "PO-7"),
+        ("SKU,Qty,Remarks\nMUG,20,first part of PO-7\n", "PO-7"),
+        ("SKU,Qty\nMUG,20\nYour order: PO-7,\n", "PO-7"),
+        ("Delivery note,SKU,Qty\nDN-9,MUG,20\nYour order: 1007,,\n", "1007"),
     ],
 )
 def test_first_answer_receives_the_goods_against_the_record(files, text, reference):
@@ -65,6 +71,23 @@ def test_key_of_a_json_file_is_searched(files):
 )
 def test_other_numbers_and_words_raise_no_question(files, text):
     assert files.run(text, "receive").applied == 1
+
+
+@pytest.mark.parametrize("kind", ["receive", "expect"])
+@pytest.mark.parametrize("reference", ["PO-7", "1007"])
+def test_key_around_a_json_list_is_searched(files, kind, reference):
+    lines = [{"sku": "MUG", "quantity": 20}]
+    text = json.dumps({"reference": "88123", "your_order": reference, "lines": lines})
+    assert answers(files, text, kind, format="json")[0] == {"against": reference}
+    options = {"format": "json", "dry_run": True}
+    layout = files.run(text, kind, against="none", **options).layout
+    assert answers(files, text, kind, layout=layout)[0] == {"against": reference}
+    for label in "your_order", "your_order (outer)":
+        files.run(text, kind, columns={label: ""}, **options)
+
+
+def test_item_without_a_quantity_is_no_footer(files):
+    assert files.run(NOTE + "DN-9,PO-7,CUP,\n", "receive", columns={"Your order": ""}).applied == 1
 
 
 def test_finished_record_raises_no_question(files):

@@ -101,6 +101,36 @@ def test_empty_status_below_a_received_first_row_is_a_question(order):
     assert order("PO,SKU,Qty,Status", "PO-7,MUG,5,Open", ",CUP,3,").applied == 2
 
 
+def test_empty_status_is_a_question_although_the_number_is_repeated(order):
+    lines = "PO,SKU,Qty,Status", "PO-7,MUG,5,Cancelled", "PO-7,CUP,3,"
+    assert question_of(order, *lines).kind == "status"
+
+
+def test_report_warns_of_units_that_only_the_file_has_received(shop, order):
+    shop.expect({"MUG": 50}, reference="PO-7")
+    lines = "PO,SKU,Ordered,Received", "PO-7,MUG,50,20"
+    replace = {"documents": {"PO-7": "replace"}}
+    assert any("not against this one" in note for note in order(*lines, **replace).notes)
+    shop.receive({"MUG": 20}, against="PO-7")
+    assert not any("not against this one" in note for note in order(*lines, **replace).notes)
+    assert outstanding(shop) == {"MUG": 30}
+
+
+@pytest.mark.parametrize("line", ["PO-7,CUPP,30,0", "PO-7,,30,0"])
+def test_rejected_line_keeps_its_order_open(shop, order, line):
+    shop.expect({"MUG": 50, "CUP": 30}, reference="PO-7")
+    lines = "PO,SKU,Ordered,Received", "PO-7,MUG,50,50", line
+    order(*lines, on_error="skip", documents={"PO-7": "replace"})
+    assert outstanding(shop) == {"MUG": 50, "CUP": 30}
+    assert shop.get_incoming("PO-7").state == "open"
+
+
+def test_yes_under_received_stands_for_the_whole_line(shop, order):
+    rows = "PO-7,MUG,50,No,", "PO-7,CUP,30,Yes,6", "PO-7,JUG,8,1,"
+    order("PO,SKU,Qty,Received,pack_size", *rows)
+    assert outstanding(shop) == {"MUG": 50, "JUG": 7}
+
+
 def test_zero_removes_a_line_and_needs_no_item(shop, order):
     shop.expect({"MUG": 50, "CUP": 30, "JUG": 8}, reference="PO-7")
     order("PO,SKU,Qty", "PO-7,MUG,40", "PO-7,CUP,0", "PO-7,VASE,0", documents={"PO-7": "book"})
@@ -130,7 +160,9 @@ def test_reference_beside_the_order_number_is_a_question(order):
 @pytest.mark.parametrize("charge", [",Freight", ",", "FREIGHT,"])
 def test_line_that_is_no_item_can_be_skipped(shop, order, charge):
     lines = "PO,SKU,Description,Qty", "PO-7,MUG,Mug,5", f"PO-7,{charge},1"
-    layout = order(*lines, **question_of(order, *lines).answers[-1].options).layout
+    report = order(*lines, **question_of(order, *lines).answers[-1].options)
+    assert any(note.startswith("ignored 1 line without") for note in report.notes)
+    layout = report.layout
     assert outstanding(shop) == {"MUG": 5}
     assert order(*lines, layout=layout).replayed == 1
 

@@ -396,8 +396,32 @@ def test_corrected_adjustment_that_lacks_stock_undoes_nothing(shop):
     assert shop.received() == [-5, 0, 0]
 
 
-@pytest.mark.parametrize("units", [0, 48])
-def test_line_that_replaces_nothing_can_be_rejected(shop, units):
+@pytest.mark.parametrize(
+    ("headings", "original", "corrected", "options"),
+    [
+        (PLAIN, "A,20 A,48", "A,20 A,4B", {"on_error": "skip"}),
+        (f"{PLAIN},location", "A,20,main A,48,north", "A,70,main A,48,nroth", {"on_error": "skip"}),
+        (f"{PLAIN},name", "A,20,a B,48,b", "A,21,a ,48,b", {"missing_skus": "skip"}),
+        (PLAIN, "A,20 B,48", "A,21 Later, B,48", {"statuses": {"Later (subheading)": "skip"}}),
+    ],
+)
+def test_line_that_is_left_out_loses_no_units(shop, headings, original, corrected, options):
+    shop.put_location("north")
+    wrong = shop.deliver(headings, original)
+    before = shop.received()
+    with pytest.raises(InvalidRequest, match="delete the line from the file"):
+        shop.deliver(headings, corrected, replaces=wrong.import_id, **options)
+    assert shop.received() == before
+
+
+def test_total_zero_and_footer_do_not_keep_a_correction_from_lowering(shop):
+    wrong = shop.deliver(PLAIN, "A,50 B,3")
+    shop.deliver(PLAIN, "A,48 B,0 Total,48 Thanks,", replaces=wrong.import_id)
+    assert shop.received() == [48, 0, 0]
+
+
+@pytest.mark.parametrize("units", [50, 52])
+def test_line_can_be_rejected_if_no_units_are_lost(shop, units):
     wrong = shop.deliver(NOTE, "7,A,50 7,B,x", on_error="skip")
     shop.deliver(NOTE, f"7,A,{units} 7,B,x", replaces=wrong.import_id, on_error="skip")
     assert shop.received() == [units, 0, 0]
@@ -437,6 +461,35 @@ def test_rejected_lines_complete_their_import_despite_replaces(shop):
     assert shop.received() == [5, 3, 0]
 
 
+def test_line_that_is_added_to_rejected_lines_corrects_nothing(shop):
+    rest = shop.folder / "rest.csv"
+    first = shop.deliver(NOTE, "7,A,50 7,B,3O", on_error="skip", refused_to=rest)
+    rest.write_text(rest.read_text().replace("3O", "30") + "7,A,5,,\n")
+    with pytest.raises(InvalidRequest, match="line 3 is not one of the rejected lines"):
+        shop.import_file(rest, kind="receive", replaces=first.import_id)
+    assert shop.received() == [50, 0, 0]
+
+
+def test_rejected_lines_of_a_replaced_import_are_refused(shop):
+    rest = shop.folder / "rest.csv"
+    first = shop.deliver(NOTE, "7,A,5 7,B,3O", on_error="skip", refused_to=rest)
+    whole = shop.deliver(NOTE, "7,A,5 7,B,30", replaces=first.import_id)
+    rest.write_text(rest.read_text().replace("3O", "30"))
+    for replaces in None, first.import_id, whole.import_id:
+        with pytest.raises(InvalidRequest, match=f"{whole.import_id} has replaced"):
+            shop.import_file(rest, kind="receive", replaces=replaces)
+    assert shop.received() == [5, 30, 0]
+
+
+def test_rejected_lines_of_a_corrected_file_complete_it(shop):
+    rest = shop.folder / "rest.csv"
+    wrong = shop.deliver(NOTE, "7,A,5")
+    shop.deliver(NOTE, "7,A,6 7,B,3O", replaces=wrong.import_id, on_error="skip", refused_to=rest)
+    rest.write_text(rest.read_text().replace("3O", "30"))
+    shop.import_file(rest, kind="receive")
+    assert shop.received() == [6, 30, 0]
+
+
 # --- the original comes again -------------------------------------------------------------------
 
 
@@ -451,6 +504,7 @@ def test_replaced_import_counts_as_booked_while_a_successor_stands(shop, import_
         skips = {"repeated_file": "skip"} if days and not import_id else {}
         report = shop.deliver(NOTE, "7,A,50", import_id=import_id, **skips)
         assert (report.replayed, shop.received()) == (1, [units, 0, 0])
+        assert any(f"{latest.import_id} has replaced" in note for note in report.notes)
     shop.undo_import(latest.import_id)
     shop.deliver(NOTE, "7,A,50", import_id=import_id)
     assert shop.received() == [50, 0, 0]

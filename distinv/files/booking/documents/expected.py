@@ -285,7 +285,7 @@ class ExpectedGoods:
             unnumbered = {name for each in import_ids for name in by_note[each, UNNUMBERED]}
             await self._continue(note, own_rows, numbered or unnumbered)
         if unmatched := self._unmatched(notes):
-            await ask_about_mentions(self._backend, self._table, unmatched.values())
+            await ask_about_mentions(self._backend, self._table, self._tally, unmatched.values())
             await self._choose(await self._without_entered(unmatched), notes)
             self._skip_answered(unmatched)
         compared = {row.entry.reference for row in (*booked, *self._replaced)}

@@ -24,7 +24,7 @@ from distinv.errors import (
 from distinv.files.booking.documents.attempts import Attempt, sent_batches
 from distinv.files.booking.documents.continued import continue_spans
 from distinv.files.booking.documents.deliveries import Deliveries
-from distinv.files.booking.documents.expected import ENTERED, ExpectedGoods
+from distinv.files.booking.documents.expected import ExpectedGoods
 from distinv.files.booking.history.booked_rows import BookedRow
 from distinv.files.booking.history.marks import (
     NO_FILE,
@@ -34,7 +34,7 @@ from distinv.files.booking.history.marks import (
     ImportMark,
     note_of_import,
 )
-from distinv.files.booking.history.reimport import was_used, without_booked
+from distinv.files.booking.history.reimport import successor_of, was_used, without_booked
 from distinv.files.booking.jobs.importing import (
     BATCH_BYTES,
     MOVEMENT_KINDS,
@@ -247,6 +247,9 @@ class BatchedFile(Import):
         else:
             self.plan = await deliveries.plan_for_id(self._attempt, rows_by_batch)
         if self.import_id == self._superseded_id:  # The successor also has its unsent rows.
+            later = await successor_of(backend, self.import_id)
+            note = Message("import {later} has replaced this file, and stays booked", later=later)
+            self._table.notes.append(note)
             sent = await sent_batches(backend, self.import_id, range(1, len(lines) + 1))
             for number in range(1, len(lines) + 1):
                 self.plan.leave_out(() if number in sent else lines[number - 1])
@@ -261,14 +264,12 @@ class BatchedFile(Import):
             for number in await sent_batches(backend, self.import_id, range(1, len(lines) + 1)):
                 self.tally.accept(self.plan.leave_out(lines[number - 1]), replayed=True)
 
-    def skipped_lines(self) -> set[int]:
-        """Return the lines of a corrected file that are taken for goods which are booked."""
-        lines = {line for line, reason in self.tally.ignored.items() if reason == ENTERED}
+    def booked_lines(self) -> set[int]:
+        """Return the lines of a corrected file that are taken for those of another import."""
         begun_us = max(each.begun_us or 0 for each in (self._attempt, *self._attempts))
         # If this very file has followed the original, its booked rows can replace that.
-        if begun_us < self.replaced_rows[0].booked_us:
-            lines.update(self.plan.booked_lines())
-        return lines
+        is_successor = begun_us >= self.replaced_rows[0].booked_us
+        return set() if is_successor else set(self.plan.booked_lines())
 
     def _arrived_rows(self) -> list[ImportRow]:
         """Return the valid rows that are not yet booked, and reject those of over a day ahead.

@@ -58,7 +58,7 @@ class PurchaseImport(BatchImport):
         has_unchecked_totals = any(map(self._table.heading_for, (RECEIVED, "status")))
         for row in rows:
             if row.sku in unlisted:
-                self.tally.ignore(row.line, Message("that are no items"))
+                self.tally.ignore(row.line, Message("without an item"))
             elif is_total(row.sku) and has_unchecked_totals:
                 self.tally.ignore(row.line, WITH_A_TOTAL)
             elif not expected[row.sku]:
@@ -72,7 +72,7 @@ class PurchaseImport(BatchImport):
         records = await self._backend.run_each(record_named, list(orders))
         if self._table.options.against is None and not self.is_stopped:
             new = [rows for rows, old in zip(orders.values(), records, strict=True) if not old]
-            await ask_about_mentions(self._backend, self._table, new)
+            await ask_about_mentions(self._backend, self._table, self.tally, new)
         days = {row.due for rows in orders.values() for row in rows if row.due}
         read_days = partial(are_due_month_first, self._table, days)
         self._is_month_first = await self._backend.run_blocking(read_days)
@@ -108,6 +108,7 @@ class PurchaseImport(BatchImport):
             text = Message("{name!r} is a shipment; give the order another number", name=name)
             raise InvalidRequest(text)
         terms = self._terms_of(name, rows)
+        is_lowered = units.total() < sum(row.quantity for row in rows if row.column != RECEIVED)
         if old is not None:
             choice = (self._table.options.documents or {}).get(name)
             ordered = Counter({line.sku: line.expected for line in old.lines})
@@ -121,6 +122,9 @@ class PurchaseImport(BatchImport):
             if choice is None:
                 self._questions.append(_change_question(name))
         if not units.total():
+            if self.tally.rejected:  # The order of an unreadable line is unknown.
+                text = Message("{name!r} stays open until no other line is rejected", name=name)
+                raise InvalidRequest(text)
             self._calls.append((calls.close_incoming(name), rows))
             note = Message(
                 "the purchase order {name!r} is closed, because nothing is outstanding", name=name
@@ -134,6 +138,13 @@ class PurchaseImport(BatchImport):
         if terms.due:
             note = Message("{order}, which is due on {day}", order=note, day=f"{terms.due:%F}")
         self._table.notes.append(note)
+        if is_lowered:
+            note = Message(
+                "units that only the file has received are taken off {name!r}; if they are not in "
+                "stock yet, receive them without an order, and not against this one",
+                name=name,
+            )
+            self._table.notes.append(note)
 
     def _terms_of(self, name: str, rows: Sequence[ImportRow]) -> _Terms:
         locations = {row.location for row in rows if row.has_location}

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from distinv._util.messages import Message
-from distinv.errors import StorageError
+from distinv.errors import InvalidRequest, StorageError
 from distinv.files.formats.cell_formats import clean, is_blank
 from distinv.files.formats.writing import as_text, replacing, write_rows
 from distinv.files.reading.rows.columns import PART_OF
@@ -27,6 +27,21 @@ def import_completed_by(table: Table) -> str:
     column = table.headings.index(PART_OF)
     cells = (row.cells[column] for row in table.cell_rows() if column < len(row.cells))
     return next((clean(str(cell)).removeprefix(_IMPORT) for cell in cells if cell), "")
+
+
+def check_only_rejected(table: Table) -> None:
+    """Refuse a line that was added to the rejected ones, because it may correct a booked line."""
+    column = table.headings.index(PART_OF)
+    for row in table.cell_rows():
+        if column >= len(row.cells) or is_blank(row.cells[column]):
+            text = Message(
+                "line {line} is not one of the rejected lines, which can only complete their "
+                "import; delete it, or import the whole corrected file without the column "
+                "{label!r}",
+                line=row.line,
+                label=PART_OF,
+            )
+            raise InvalidRequest(text)
 
 
 def write_rejected(

@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterator
 from distinv._util.messages import Message, text_of
 from distinv.errors import AnswerNeeded, DistinvError, InvalidRequest
 from distinv.files.questions import explain
+from distinv.files.reading.rows.import_rows import NO_QUANTITY, ONLY_TEXT
 from distinv.model import LineError, Question
 
 ERRORS_KEPT = 1_000
@@ -128,6 +129,10 @@ class Tally:
     def is_excluded(self, line: int) -> bool:
         """Return whether a line must not be booked."""
         return line in self.rejected or line in self.ignored
+
+    def lines_without_goods(self) -> set[int]:
+        """Return the ignored lines that state no quantity, such as a footer."""
+        return {line for line, reason in self.ignored.items() if reason in (NO_QUANTITY, ONLY_TEXT)}
 
     def count(self, lines: Collection[int]) -> int:
         """Return the number of file lines that these rows represent, including merged lines."""

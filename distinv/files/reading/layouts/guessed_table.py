@@ -237,7 +237,10 @@ class GuessedTable(WatchedTable):
                 common[key] = value
                 self._outer[key] = role
             else:
-                self._outer[f"{key} {OUTER}".strip()] = IGNORE
+                label = f"{key} {OUTER}".strip()
+                self._outer[label] = IGNORE
+                if type(value) in (str, int) and key not in mapped:
+                    self.outer_texts[label] = str(value)
         return common
 
     def _outer_role(self, key: str, value: Any) -> str | None:

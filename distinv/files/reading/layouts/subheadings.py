@@ -10,6 +10,7 @@ from distinv.files.formats.cell_formats import is_blank, is_total, number_of
 from distinv.files.questions import answer
 from distinv.files.reading.layouts.places import section_place
 from distinv.files.reading.layouts.topics import says_not_arrived, subject_of
+from distinv.files.reading.rows.import_rows import ONLY_TEXT
 from distinv.files.reading.rows.row_reader import Row
 from distinv.files.reading.rows.table import Table
 from distinv.model import Question
@@ -20,7 +21,6 @@ _TEXT_CHARS = 100
 _SUFFIX = " (subheading)"
 """This keeps an answer about the text `Cancelled` from redefining the status `Cancelled`."""
 _SKIPPED = Message("below a text whose lines are skipped")
-_ONLY_TEXT = Message("with only a text")
 
 
 class Subheadings:
@@ -53,7 +53,7 @@ class Subheadings:
             self._note(text, row.line, is_location=self._names_location(cells))
             is_order_line = self._table.kind == "orders" and "sku" in row.values
             if self._amount in row.values or is_order_line:  # It would be rejected otherwise.
-                return Row(row.line, {}, skip=_ONLY_TEXT)
+                return Row(row.line, {}, skip=ONLY_TEXT)
         elif self._is_skipping:
             return Row(row.line, row.values, skip=_SKIPPED)
         elif self._books_units(row):

@@ -6,7 +6,7 @@ from typing import Any
 
 from distinv._util.messages import Message
 from distinv.errors import InvalidRequest
-from distinv.files.formats.cell_formats import is_blank, is_total
+from distinv.files.formats.cell_formats import is_blank, is_total, number_of
 from distinv.files.questions import answer
 from distinv.files.reading.rows.columns import Wanted, ignore
 from distinv.files.words import flag_of, status_key, words_for
@@ -57,6 +57,14 @@ def whole_of(value: object) -> int | None:
     """
     found = _WHOLE.fullmatch(str(value).strip())
     return None if found is None else int(found[1])
+
+
+def received_units(values: Mapping[str, Any]) -> Any:
+    """Return the received quantity of a purchase order's line. A yes stands for all its units."""
+    flag = flag_of(values[RECEIVED])
+    if flag is None or number_of(str(values[RECEIVED])) is not None:
+        return values[RECEIVED]
+    return values["quantity"] if flag else 0
 
 
 class Corrections:
@@ -123,10 +131,9 @@ class Corrections:
 
     def continue_purchase(self, values: dict[str, Any]) -> None:
         """Give a row the number above it if it has none, and the details of that purchase order."""
-        is_continued = "reference" in self._first_rows.get(self._purchase_number, ())
         if values.get("reference", "") != "":
             self._purchase_number = str(values["reference"])
-            is_continued = False
+        is_continued = "reference" in self._first_rows.get(self._purchase_number, ())
         first = self._first_rows.setdefault(self._purchase_number, dict(values))
         for role in _OF_PURCHASE:
             if role in first and values.get(role, "") == "":
@@ -163,7 +170,7 @@ class Corrections:
         if not is_blank(modifiers.get("pack_size")):
             quantity = _in_pieces(quantity, modifiers["pack_size"])
             if not is_blank(values.get(RECEIVED)):
-                values[RECEIVED] = _in_pieces(values[RECEIVED], modifiers["pack_size"])
+                values[RECEIVED] = _in_pieces(received_units(values), modifiers["pack_size"])
         values[self._amount] = quantity
         if self._subject == "changes" and "sku" in values and whole_of(quantity) != 0:
             return self._apply_direction(values, modifiers.get("direction"))

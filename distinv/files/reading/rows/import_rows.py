@@ -44,8 +44,9 @@ _encode = msgspec.msgpack.Encoder().encode
 _WHOLE = re.compile(r"[+-]?[0-9]{1,19}")
 _SHORTENED = re.compile(r"[0-9][.,][0-9]+E\+[0-9]+")
 _SURROGATE = re.compile(r"[\ud800-\udfff]")
-_NO_QUANTITY = Message("without a quantity")
-_ZERO_QUANTITY = Message("with a quantity of 0")
+ONLY_TEXT = Message("with only a text")
+NO_QUANTITY = Message("without a quantity")
+ZERO_QUANTITY = Message("with a quantity of 0")
 _METADATA = frozenset(("reason", "reference", "note", "occurred_at"))
 _OF_RECORD = frozenset(("against", "supplier", "due", "column"))
 
@@ -482,7 +483,7 @@ class FileKind:
                         column=role_name(column),
                     )
                 )
-            raise NothingToDo(_NO_QUANTITY)
+            raise NothingToDo(NO_QUANTITY)
         sku = _sku(row)
         amount = int(str(cell)) if is_simple else amount_of(cell, column)
         location = _text(row, "location") or self.location
@@ -532,7 +533,7 @@ class FileKind:
                 raise self.negative_stock_error(quantity)
         elif quantity == 0:
             if self.name != "expect":  # There, 0 removes a line.
-                raise NothingToDo(_ZERO_QUANTITY)
+                raise NothingToDo(ZERO_QUANTITY)
         elif self.name == "adjust":
             rules.check_delta(quantity)
         elif self.name == "receive" and quantity < 0:

@@ -15,7 +15,12 @@ from distinv.files.formats.export_columns import is_exported
 from distinv.files.formats.marked_cells import settle
 from distinv.files.questions import answer, asking
 from distinv.files.reading.rows.columns import Columns, Wanted, ignore, labels_of, numbered_labels
-from distinv.files.reading.rows.corrections import RECEIVED, Corrections, is_negative
+from distinv.files.reading.rows.corrections import (
+    RECEIVED,
+    Corrections,
+    is_negative,
+    received_units,
+)
 from distinv.files.reading.rows.dates import Dates
 from distinv.files.reading.rows.options import with_answers, with_origins
 from distinv.files.reading.rows.row_reader import Row, RowReader
@@ -76,6 +81,8 @@ class Table:
     """Headings of the columns that the import ignores."""
     other_uses: dict[str, str] = field(factory=dict)
     """The use of each column that a step has read, whatever its role. See `column_uses`."""
+    outer_texts: dict[str, str] = field(factory=dict)
+    """The values around a JSON list that the rows do not inherit, by their labels."""
     _outer: dict[str, str] = field(factory=dict)
     """The role of each key around a JSON list. It is empty for a key that must be asked about."""
     _has_locations: bool | None = None
@@ -222,7 +229,8 @@ class Table:
                     row = _modify(row, values, corrections, reader.layout)
                 yield Row(row.line, values, row.problem, row.skip)
                 if RECEIVED in values and _has_received_units(row):
-                    yield Row(row.line, values | {"quantity": values[RECEIVED], "column": RECEIVED})
+                    units = received_units(values)
+                    yield Row(row.line, values | {"quantity": units, "column": RECEIVED})
             self._watch(row, parts, reader, cells)
         if row is None:
             self.notes.append(Message("the file has no rows"))
@@ -460,6 +468,8 @@ class Table:
             label, role = self._outer_entry(key, roles, is_list=is_list)
             if role in INHERITED and not is_list:
                 common[label] = value
+            elif type(value) in (str, int):
+                self.outer_texts[label] = str(value)
             if role or value not in (None, "", []):
                 self._outer[label] = role
         return common
