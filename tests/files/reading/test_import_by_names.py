@@ -258,3 +258,43 @@ def test_report_says_that_the_variant_columns_find_the_item(shop):
     load_by_names(shop, SHIRTS)
     report = shop.run("Item,Size,Color,Qty\nShirt,S,Red,1", "receive")
     assert report.column_uses["Size"] == report.column_uses["Color"] == "item"
+
+
+def test_own_sku_wins_over_a_longer_one_that_ends_in_the_size(shop):
+    shop.store.put_item("1001", name="Olive oil")
+    shop.store.put_item("1001-6", name="Olive oil, case of 6")
+    shop.run("Item,Description,Size,Qty\n1001,Olive oil,6,12", "receive")
+    assert shop.stock == {"1001": 12}
+
+
+@pytest.mark.parametrize("sizes", [("S", "M", "XL"), ("38", "40", "42")])
+def test_code_from_a_list_with_one_size_does_not_take_the_other_sizes(shop, sizes):
+    first, second, unknown = sizes
+    load_by_names(shop, f"Item name,Size,Stock\nShirt,{first},0\nShirt,{second},0")
+    shop.run(f"SKU,Name,Size,Stock\nSUP,Shirt,{first},0", "set")
+    text = f"SKU,Name,Size,Qty\nSUP,Shirt,{first},1\nSUP,Shirt,{second},2\nSUP,Shirt,{unknown},4"
+    assert [error.line for error in shop.run(text, "receive", on_error="skip").errors] == [4]
+    assert shop.run(f"SKU,Size,Qty\nSUP,{unknown},8", "adjust").errors
+    assert shop.stock == {f"Shirt - {first}": 1, f"Shirt - {second}": 2}
+
+
+@pytest.mark.parametrize(("code", "cells"), [("TS-S", "Small,"), ("4711", "s,Red"), ("4711", ",")])
+def test_added_sku_finds_its_variant_beside_other_spellings(shop, code, cells):
+    load_by_names(shop, "Item name,Size,Stock\nShirt,S,0\nShirt,M,0")
+    shop.run(f"SKU,Name,Size,Stock\n{code},Shirt,S,0", "set")
+    shop.run(f"SKU,Name,Size,Color,Qty\n{code},Shirt,{cells},1", "receive")
+    assert shop.stock == {"Shirt - S": 1}
+
+
+@pytest.mark.parametrize("heading", ["Item", "SKU"])
+def test_list_with_only_a_new_size_creates_that_variant(shop, heading):
+    shop.run("Item,Size,Stock\nHoodie,S,3", "set", columns={"Size": "variant"})
+    report = shop.run(f"{heading},Size,Stock\nHoodie,L,9", "set")
+    assert shop.stock == {"Hoodie-S": 3, "Hoodie-L": 9}
+    assert report.unused_columns == ()
+
+
+def test_another_product_with_a_longer_sku_is_no_variant(shop):
+    shop.store.put_item("CABLE-TIE", name="Cable tie")
+    shop.run("SKU,Color,Stock\nCABLE,Red,9", "set")
+    assert shop.stock == {"CABLE": 9}

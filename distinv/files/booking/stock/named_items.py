@@ -4,6 +4,7 @@ An item's SKU cannot change. An item that was created from a name therefore keep
 SKU, and its attributes record the shop's id of the product and the SKU that it has added since.
 """
 
+import re
 from collections import Counter
 from collections.abc import Container, Iterable, Mapping, Sequence
 from itertools import permutations
@@ -80,7 +81,11 @@ class NamedItems:
     def __init__(self, names: Iterable[RowName] = ()) -> None:
         """Only these names are indexed, and the items that are known by name."""
         self._wanted: set[str] = set()
+        self._by_stem: dict[str, list[ItemRow | Item]] = {}
+        """The items whose SKU consists of a row's `stem`, a hyphen and more."""
         for name in names:
+            if name.stem:
+                self._by_stem[_key(name.stem)] = []
             self._wanted.update(map(_key, [*_full_names(name), *_variant_skus(name)]))
             self._wanted.add(_key(name.bare_title or name.text))
         self._names: dict[str, list[tuple[str, str]]] = {}
@@ -90,6 +95,8 @@ class NamedItems:
         self._by_shop_id: dict[str, list[str]] = {}
         self.without_new_sku: set[str] = set()
         self._with_variants: set[str] = set()
+        self._variants_by_name: Counter[str] = Counter()
+        """The number of each title's variants that are known by name."""
 
     def note(self, items: Iterable[ItemRow | Item]) -> None:
         """Add a part of the catalog."""
@@ -104,6 +111,9 @@ class NamedItems:
     def _note_variant(self, item: ItemRow | Item) -> None:
         if (key := _key(item.sku)) in self._wanted:
             self._skus.setdefault(key, []).append(item.sku)
+        while self._by_stem and (key := key.rpartition("-")[0]):
+            if key in self._by_stem:
+                self._by_stem[key].append(item)
         title = item.name
         while title := title.rpartition(" - ")[0]:  # A variant may be `6 - 12 months`.
             if (key := _key(title)) in self._wanted:
@@ -113,6 +123,7 @@ class NamedItems:
         # The owner renames the item when the product is renamed. Old orders keep the old name.
         for name in dict.fromkeys([item.sku, sku_of_name(item.name)]):
             self._names.setdefault(_key(name), []).append((name, item.sku))
+        self._variants_by_name[_key(item.sku.rpartition(" - ")[0])] += 1
         if shop_id := item.attributes.get(SHOP_ID):
             self._by_shop_id.setdefault(str(shop_id), []).append(item.sku)
         if new_sku := item.attributes.get(NEW_SKU):
@@ -124,6 +135,28 @@ class NamedItems:
         """Return whether a title starts the name of a variant."""
         return title is not None and _key(title) in self._with_variants
 
+    def starts_variant_skus(self, code: str, listed: Container[str]) -> bool:
+        """Return whether items such as `Shirt-S` are variants of a code that a list lacks.
+
+        A single one with a name of its own, such as `CABLE-TIE`, is rather another product.
+        """
+        items = [item for item in self._by_stem.get(_key(code), ()) if item.sku not in listed]
+        return len(items) > 1 or any(_key(item.name) in ("", _key(code)) for item in items)
+
+    def is_product(self, code: str, name: RowName) -> bool:
+        """Return whether a code is a title, or a list has given it to another size than this."""
+        if code == name.bare_title and self.has_variants(code):
+            return True
+        if not name.stem or code not in self._by_new_sku:
+            return False
+        title, _, variant = self._by_new_sku[code][0].rpartition(" - ")
+        has_same_title = _key(title) == _key(name.bare_title or "")
+        if not title or not (has_same_title or self._variants_by_name[_key(title)] > 1):
+            return False
+        own = _words(variant)
+        stated = _words(" ".join(name.parts))
+        return not (own <= stated or stated <= own or own <= _words(code))
+
     def find(self, code: str, name: RowName | None, listed: Container[str] = ()) -> Match:
         """Return all items that a row may mean. An exact spelling wins over a similar one.
 
@@ -132,9 +165,8 @@ class NamedItems:
         if name is None:
             return Match(self._by_new_sku.get(code, ()))
         title = name.bare_title
-        has_variants = self.has_variants(title)
         is_title = code == title
-        if code in self._by_new_sku and not name.replaces_sku and not (is_title and has_variants):
+        if code in self._by_new_sku and not name.replaces_sku and not self.is_product(code, name):
             return Match(self._by_new_sku[code])
         # A row with a SKU of its own is another product than an item with another SKU.
         any_item = name.replaces_sku or is_title
@@ -151,7 +183,7 @@ class NamedItems:
             return Match(renamed, is_renamed=True)
         if skus or variants:
             return Match(skus or variants, is_variant=is_title or not skus)
-        if title is None or has_variants or sku_of_name(title) in listed:
+        if title is None or self.has_variants(title) or sku_of_name(title) in listed:
             return Match()
         # A color or size merely describes an item that has no variants.
         skus, _ = self._named([title], listed, any_item=name.replaces_sku)
@@ -174,6 +206,10 @@ class NamedItems:
 
 def _key(name: str) -> str:
     return sku_of_name(name).casefold()
+
+
+def _words(text: str) -> set[str]:
+    return set(re.findall(r"\w+", _key(text)))
 
 
 def _full_names(name: RowName) -> list[str]:

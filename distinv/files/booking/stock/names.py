@@ -136,13 +136,16 @@ class Names:
         """Return whether a code stands for a product, whose rows each need their own variant."""
         if code in self.file_names.products:
             return False  # Such a code includes the variant.
-        is_name = self.is_new(code) or code in named.without_new_sku
-        if is_name and code in self.file_names.titles and named.has_variants(code):
+        if not self.is_new(code) and code not in named.without_new_sku:
+            return False  # An item's own SKU wins over the variant beside it.
+        if any(named.is_product(code, name) for name in self.file_names.of(code)):
             return True
         if self.barcodes.get(code):
             return False
         if any(match.is_variant for match in matches):
             return True
+        if self.creates and self.is_new(code) and not any(match.skus for match in matches):
+            return named.starts_variant_skus(code, self.items)
         return self.is_new(code) and len({tuple(match.skus) for match in matches}) > 1
 
     def _note_variant(self, code: str, name: RowName, match: Match, named: NamedItems) -> None:
