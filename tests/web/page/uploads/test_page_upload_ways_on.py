@@ -47,7 +47,7 @@ async def test_missing_column_is_a_question_at_a_chosen_location(tab, client, na
     await client.receive({"MUG": 9}, location="york")
     await tab.upload(text, "orders", name, location="york")
     assert "cannot be imported" not in tab.text
-    assert "No role" in tab.text
+    assert "No role, but may still be used" in tab.text
     await tab.press("Update the preview", **tab.choice("without order numbers"))
     await tab.press("Book the file")
     assert (await client.level("MUG", "york")).on_hand == 7
