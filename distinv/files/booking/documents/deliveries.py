@@ -277,10 +277,10 @@ class Deliveries:
         )
         raise asking(skip_or_book(REPEATED_FILE, "file", text))
 
-    async def _load(self, samples: Iterable[LedgerEntry], attempts: Iterable[Attempt]) -> None:
+    async def _load(self, samples: Iterable[LedgerEntry], attempts: Sequence[Attempt]) -> None:
         """Fill `booked` with the rows that the file may repeat or correct."""
         backend = self._backend
-        leads = self._leads_in(samples)
+        leads = self._leads_in(samples, {attempt.import_id for attempt in attempts})
         by_seq = [{"since": seq, "until": seq} for seq in sorted(leads.seqs)]
         entries = await entries_of(backend, [*_by_reference(leads.numbers), *by_seq])
         screen = self._screen_for(entries, attempts)
@@ -295,7 +295,7 @@ class Deliveries:
         source = self._table.options.source_name
         self.booked = [row for row in rows if row.mark.document.source == source]
 
-    def _leads_in(self, samples: Iterable[LedgerEntry]) -> _Leads:
+    def _leads_in(self, samples: Iterable[LedgerEntry], own_ids: Collection[str]) -> _Leads:
         """Work out from the file and the sampled entries where to search the ledger."""
         unnumbered = [new for new in self._all_documents if not new.number]
         versions = {new.version for new in unnumbered}
@@ -307,7 +307,9 @@ class Deliveries:
         for entry in samples:
             mark = read_mark(entry.note or "")
             booked_us = time_us_of(entry.at)
-            if mark.document.version in versions:  # An equal note counts at any age.
+            is_own = bool(versions) and mark.import_id in own_ids
+            # An equal note counts at any age, and so does an import of the same file.
+            if mark.document.version in versions or (is_own and entry.location in self._locations):
                 leads.since_us = min(leads.since_us, booked_us)
             if not mark.import_id or booked_us < leads.since_us:
                 continue
@@ -394,6 +396,7 @@ class Deliveries:
             is_sales=False,
             numbers=_numbers_of(table),
             has_order_dates=has_order_dates(table),
+            own_ids=own_ids,
             retried=[each.import_id for each in attempts if each.is_recent(self._now_us)],
             part_of=self._part_of,
             may_undo=self._may_undo and is_whole and self.document_count == 1,

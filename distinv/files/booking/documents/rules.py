@@ -79,6 +79,8 @@ class Rules:
     numbers: Numbers = "unclear"
     has_order_dates: bool = False
     """Whether the days are those of purchase orders, which the parts of an order share."""
+    own_ids: Set[str] = frozenset()
+    """The ids of all imports of the very same file."""
     retried: Collection[str] = ()
     """The ids of the imports that have just booked the very same file."""
     part_of: str = ""
@@ -217,6 +219,8 @@ class Rules:
             return False
         if totals == new.totals or old.had_version(new.version):
             return True
+        if new.number == old.number and not self.own_ids.isdisjoint(old.imports):
+            return True  # The same lines now stand for other items or quantities.
         if self.is_sales and new.day:
             has_times = new.is_timed and all(clock for _, clock in totals)
             return not has_times or not totals.keys().isdisjoint(new.slots)

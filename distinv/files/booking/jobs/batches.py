@@ -256,7 +256,7 @@ class BatchImport(BatchedFile):
                 if self._backend.is_partitioned:
                     raise  # Reading the earlier command needs a single cluster.
                 if not await send_in_parts(self, rest, used):
-                    self._reconcile(sent.batch, await self._earlier_command(used))
+                    await self._reconcile(sent.batch, await self._earlier_command(used))
                 return
             except (Rejected, NotFound, InvalidRequest) as error:
                 retry = await self._handle_rejection(rest, error)
@@ -407,7 +407,7 @@ class BatchImport(BatchedFile):
             raise history_changed()
         return command
 
-    def _reconcile(self, batch: Batch, earlier: PastCommand) -> None:
+    async def _reconcile(self, batch: Batch, earlier: PastCommand) -> None:
         """Tell from an earlier run's effects whether it skipped rows, or imported another file.
 
         Both make a batch differ from the command that used its key. Only another file must stop the
@@ -418,6 +418,11 @@ class BatchImport(BatchedFile):
         is_same = bool(sent) and self._is_command_of(evolve(batch, rows=sent), earlier)
         # The no-op of `_use_up_key` affects an item, but no location.
         was_no_op = self.kind.name != "items" and not any(location for _, location in affected)
+        if not is_same and self.kind.name == "items" and not self._run.import_id:
+            # The id is the file's hash, so this is the same list, which is now read differently.
+            # As a part, the batch has a key of its own.
+            await self._send_parts([evolve(batch, part=batch.part + "a")])
+            return
         self._has_id_conflict = not is_same and not was_no_op
         if self._has_id_conflict:
             self._reject_id_conflict(batch)

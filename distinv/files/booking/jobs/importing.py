@@ -229,13 +229,21 @@ class Import(ABC):
             attempt = await attempt_of(backend, self.import_id, kind)
             await self._continue_as(await self._replaced_before(attempt) or attempt)
         else:
-            self._attempts = await attempts_of(backend, self.import_id, kind)
-            if replaced := await self._replaced_before(self._attempts[-1]):
-                self._attempts = [*self._attempts[:-1], replaced, self._attempts[-1]]
+            self._attempts = await self._attempts_after([])
             *begun, fresh = self._attempts
             # Movements may be further goods, which is decided once their rows are known.
             is_retry = bool(begun) and (kind != "items" or begun[-1].is_recent(backend.clock_us()))
             await self._continue_as(begun[-1] if is_retry else fresh)
+
+    async def _attempts_after(self, known: Sequence[Attempt]) -> list[Attempt]:
+        """Return this file's imports that count as booked, and the next one."""
+        *begun, fresh = await attempts_of(self._backend, self.import_id, self.kind.name, known)
+        if replaced := await self._replaced_before(fresh):
+            begun.append(replaced)
+            attempts = await self._attempts_after(begun)
+            if len(attempts) > len(begun) + 1:  # The file has come again, or has replaced itself.
+                return attempts
+        return [*begun, fresh]
 
     async def _replaced_before(self, attempt: Attempt) -> Attempt | None:
         """Return the undone import that an attempt would follow, if it still counts as booked."""

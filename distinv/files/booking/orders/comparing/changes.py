@@ -34,6 +34,7 @@ from distinv.inventory.protocol.level_key import LevelKey
 from distinv.model import MAIN, Question
 
 _LEAVE = answer(Message("leave such orders as they are"), changed_orders="skip")
+_UPDATE = answer(Message("change such orders to match this file"), changed_orders="update")
 _LEFT_OUT = Message("of orders that were booked before with other lines")
 _LEVELS_SHOWN = 3
 
@@ -151,9 +152,12 @@ class ChangeCheck:
         if choice == "skip":
             return OrderPlan.ignoring(comparison.order, _LEFT_OUT)
         if choice != "update":
-            return OrderPlan(
-                question=self._question(difference, may_add=comparison.may_be_other_part)
-            )
+            question = self._question(difference, may_add=comparison.may_be_other_part)
+            has_lost_lines = comparison.kept and comparison.known - comparison.ordered
+            # A lost line may have a number in another column. Other answers would sell it again.
+            if has_lost_lines and len(self.table.columns.cells.get("reference", ())) > 1:
+                question = Question("changed_order", "", difference.text, (_UPDATE,))
+            return OrderPlan(question=question)
         # An import never changes a reservation, which would later ship the excess.
         if comparison.kept and comparison.booked.open - by_sku(comparison.unsold):
             text = Message(
@@ -251,7 +255,6 @@ class ChangeCheck:
     def _question(self, difference: _Difference, *, may_add: bool) -> Question:
         """Ask how to treat changed orders, with the most likely answer first."""
         table = self.table
-        update = answer(Message("change such orders to match this file"), changed_orders="update")
         restart = answer(
             Message("treat all orders in this file as new ones whose numbers have restarted"),
             reference_prefix=f"{table.digest[:8]}/",
@@ -266,9 +269,9 @@ class ChangeCheck:
         # The date of an order, or one next to a status, may be that of the latest change.
         date_may_move = table.heading_for("status") or scope_of(reference_heading) == "order"
         if difference.is_other_day and not date_may_move:
-            answers = [restart, _LEAVE, update]
+            answers = [restart, _LEAVE, _UPDATE]
         else:
-            answers = [_LEAVE, update, restart]
+            answers = [_LEAVE, _UPDATE, restart]
         # This answer names the column of dates by its heading, so the file must have headings.
         if difference.is_other_day and table.layout.heading_row:
             label = Message("do not compare the dates")
