@@ -24,7 +24,7 @@ from distinv.api.history.names import COUNT
 from distinv.api.history.reading import LINES_PER_EFFECT, command_pages, reading_cost, seqs_since
 from distinv.errors import InvalidRequest, PermissionDenied, Unavailable, VersionMismatch
 from distinv.files.booking.history.marks import read_mark
-from distinv.files.booking.stock.names import has_right
+from distinv.files.booking.stock.rights import has_right
 from distinv.files.questions import answer, asking
 from distinv.files.reading.rows.import_rows import ImportRow
 from distinv.files.reading.rows.spans import answered_time_us

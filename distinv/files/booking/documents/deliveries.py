@@ -38,8 +38,8 @@ from distinv.files.booking.history.booked_rows import (
 )
 from distinv.files.booking.history.marks import UNNUMBERED, imported_kind, read_mark, recorded_name
 from distinv.files.booking.report.rejected_lines import import_completed_by
-from distinv.files.booking.stock.names import has_right
 from distinv.files.booking.stock.preview import sum_by_level
+from distinv.files.booking.stock.rights import has_right
 from distinv.files.formats.date_spellings import read_time
 from distinv.files.questions import asking
 from distinv.files.reading.rows.import_rows import ImportRow

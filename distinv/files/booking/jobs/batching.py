@@ -45,7 +45,8 @@ from distinv.files.booking.jobs.importing import (
 from distinv.files.booking.report.tally import WITH_A_TOTAL
 from distinv.files.booking.stock.components import ComponentCheck
 from distinv.files.booking.stock.kits import rows_of_parts
-from distinv.files.booking.stock.names import Problem, lacking_right
+from distinv.files.booking.stock.names import Problem
+from distinv.files.booking.stock.rights import lacking_right
 from distinv.files.formats.cell_formats import is_total
 from distinv.files.questions import asking
 from distinv.files.reading.layouts.order_signs import ask_about_future_dates

@@ -21,7 +21,7 @@ from distinv.api.memos import list_with_memos
 from distinv.errors import InvalidRequest, ReservationClosed
 from distinv.files.booking.history.backorders import WaitingMemo, WaitingOrder, waiting_orders
 from distinv.files.booking.history.booked_rows import rows_in
-from distinv.files.booking.stock.names import has_right
+from distinv.files.booking.stock.rights import has_right
 from distinv.files.formats.export_columns import TIME_COLUMN
 from distinv.files.questions import answer, asking
 from distinv.files.reading.rows.import_rows import LEFT, ImportRow, key_of

@@ -20,6 +20,7 @@ from distinv.errors import (
 )
 from distinv.files.booking.stock.barcodes import CodeLookup
 from distinv.files.booking.stock.named_items import FileNames, Match, NamedItems, unambiguous
+from distinv.files.booking.stock.rights import lacking_right
 from distinv.files.formats.cell_formats import (
     clean,
     describe_damage,
@@ -539,24 +540,6 @@ def _check_form(sku: str, *, is_sentence: bool) -> str | Question | None:
         text = Message("{sku!r} does not look like a SKU; correct it or delete the line", sku=sku)
         return creating(text) if is_sentence else text
     return None
-
-
-def has_right(claims: Claims | None, right: str, locations: Iterable[str] = ()) -> bool:
-    """Return whether a credential, if there is one, has a right at all of these locations."""
-    if claims is None:
-        return True
-    return claims.may(right) and (not claims.locations or set(locations) <= set(claims.locations))
-
-
-def lacking_right(claims: Claims, right: str) -> Message:
-    """Return the text of `Claims.lacks` in a form that the page can translate."""
-    return Message(
-        "{holder} may not do this: it needs the {right!r} right, but its credential allows "
-        "{rights}",
-        holder=claims.name,
-        right=right,
-        rights=", ".join(claims.may_what) or Message("nothing"),
-    )
 
 
 async def scan_items(backend: Backend, *callbacks: Callable[[Sequence[ItemRow]], None]) -> None:

@@ -39,7 +39,8 @@ from distinv.files.booking.orders.reading.order import (
 )
 from distinv.files.booking.orders.sending.commands import OrderCommands
 from distinv.files.booking.stock.kits import rows_of_parts
-from distinv.files.booking.stock.names import Problem, lacking_right
+from distinv.files.booking.stock.names import Problem
+from distinv.files.booking.stock.rights import lacking_right
 from distinv.files.questions import answer
 from distinv.files.reading.rows.import_rows import WAITING, ImportRow, Stage, key_of
 from distinv.import_report import ImportReport

@@ -19,7 +19,7 @@ from distinv.files.booking.jobs.importing import in_parts
 from distinv.files.booking.orders.comparing.order_plan import OrderPlan
 from distinv.files.booking.orders.sending.importing import OrderImport
 from distinv.files.booking.orders.sending.sender import OrderSender
-from distinv.files.booking.stock.names import has_right
+from distinv.files.booking.stock.rights import has_right
 from distinv.files.questions import answer, asking
 from distinv.files.reading.rows.import_rows import NO_LINE, ImportRow
 from distinv.files.reading.rows.spans import OPEN, ORDER_OF, USUAL_WAIT_US, Span
