@@ -214,7 +214,7 @@ def test_data_frame_has_a_column_for_each_field(store, library):
 def test_polars_reads_long_iterators_with_the_documented_option(store):
     polars = pytest.importorskip("polars")
     for _ in range(1001):
-        store.receive({"MUG": 1})
+        store.receive({"MUG": 1}, against="none")
         store.reserve({"MUG": 1})
     store.ship({"MUG": 1})
     ledger = polars.DataFrame(store.iter_ledger(), infer_schema_length=None)

@@ -81,7 +81,10 @@ LOOPS = {
     "fulfill": (lambda s: s.iter_reservations("held"), lambda s, row: s.fulfill(row)),
     "recount": (lambda s: s.iter_counts(), lambda s, row: s.open_count()),
     "count": (lambda s: s.iter_uncounted(1), lambda s, row: s.record_count(1, {row.sku: 1})),
-    "restock": (lambda s: s.iter_low_stock(), lambda s, row: s.receive({row.sku: 500})),
+    "restock": (
+        lambda s: s.iter_low_stock(),
+        lambda s, row: s.receive({row.sku: 500}, against="none"),
+    ),
 }
 
 
