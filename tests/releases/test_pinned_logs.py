@@ -74,7 +74,7 @@ BROKEN_RULES = {
         "apply.returns._returns_of_others",
         lambda *_: Counter(),
     ),
-    "a received return is not taken back": (11, "apply.returns._received_for", lambda *_: set()),
+    "a received return is not taken back": (11, "apply.returns._receives_for", lambda *_: False),
     "received units keep their unit": (
         11,
         "apply.incoming._line_in_current_unit",
