@@ -89,7 +89,7 @@ def test_import_asks_about_a_name_of_an_existing_location(
     ("kind", "text", "is_noted"),
     [
         ("set", "sku,qty,Ryhmä / CUP,5,Keittiö / JUG,6,Piha", True),
-        ("set", "sku,qty,Supplier / CUP,5,Paper Depot", True),
+        ("set", "sku,qty,Brand / CUP,5,Paper Depot", True),
         ("set", "sku,qty,Toimittaja,Batch / CUP,2,Aalto,7 / CUP,3,Berg,8", True),
         ("set", "sku,qty,Whse code / CUP,5,Main warehouse", True),
         ("set", "sku,qty,Web site / CUP,5,https://example.org/cup", True),
@@ -100,6 +100,7 @@ def test_import_asks_about_a_name_of_an_existing_location(
         ("set", "Shop export 2026! sku,qty / CUP,5", True),
         ("receive", "Paper Depot! sku,qty / CUP,5", True),
         ("set", "Tabelle1! sku,qty,Price / CUP,5,2", False),
+        ("set", "sku,qty,Supplier / CUP,5,Paper Depot", False),
         ("set", "sku,qty,location,Brand / CUP,5,main,Aalto", False),
     ],
 )
