@@ -7,6 +7,7 @@ suspended, and the clocks of each phone are moved by the same amount.
 import os
 import shutil
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, contextmanager
+from functools import partial
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -231,7 +232,8 @@ class BrowserShop:
 
     def catch_up(self, seq):
         """Wait until the page knows a command."""
-        self._portal.call(self._stock.wait, seq)
+        # The page's own timeout is short, so that an outage ends its requests quickly.
+        self._portal.call(partial(self._stock.wait, seq, timeout=60))
 
     def phone(self, path):
         name = f"phone {len(self.phones)}"

@@ -120,12 +120,18 @@ def kinds_of(form):
     return tabs or [form.fields["action"]]
 
 
+def reference_for(form):
+    """An import would ask about a delivery whose number has already been entered by hand."""
+    return "R-2" if form.id == "upload" else "R-1"
+
+
 async def enter(tab, form, kind, quantity, time):
     """Fill in what and when, and leave the location as the form proposes it."""
     assert form.times, f"{form.address} has no time"
     values = {name: quantity for name in form.fields if name.startswith(("quantity", "total"))}
     values |= dict.fromkeys(form.times, time)
-    values |= {name: "R-1" for name in ("reference", "delivery_note") if name in form.fields}
+    names = [name for name in ("reference", "delivery_note") if name in form.fields]
+    values |= dict.fromkeys(names, reference_for(form))
     if form.id == "upload":
         file = f"sku,quantity\nMUG,{quantity}\n"
         if kind == "orders":
@@ -175,7 +181,8 @@ async def test_every_form_that_is_entered_late_at_a_branch_agrees_with_the_shelf
         assert await mugs(client) == [1, shelf, at_york], (path, kind)
         entries = (await client.ledger(since=sale.seq + 1, location="leeds")).items
         assert entries, (path, kind)
-        assert entries[0].reference == ("A1" if kind == "orders" else "R-1"), (path, kind)
+        reference = "R-1" if path == "/ui/stocktake" or kind == "count:1" else reference_for(form)
+        assert entries[0].reference == ("A1" if kind == "orders" else reference), (path, kind)
 
 
 @pytest.mark.slow
