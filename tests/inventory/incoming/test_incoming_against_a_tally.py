@@ -39,6 +39,15 @@ class Record:
     outstanding: Counter
 
 
+async def after_any_count(method, *arguments, **options):
+    """Book an arrival. The tally's counts never include goods that are on the way."""
+    try:
+        await method(*arguments, **options)
+    except AnswerNeeded as error:
+        _included, later = error.questions[0].answers
+        await method(*arguments, **later.added_to(options))
+
+
 class Trader:
     """Makes random calls, and predicts from its own tally which of them are accepted."""
 
@@ -95,11 +104,7 @@ class Trader:
         sku = self.random.choice(list(record.outstanding))
         if record.source:  # Only a supplier can deliver too much.
             units = min(units, record.outstanding[sku])
-        try:
-            await self.client.receive({sku: units}, against=reference)
-        except AnswerNeeded as error:  # The tally's counts never include goods that are on the way.
-            _included, later = error.questions[0].answers
-            await self.client.receive({sku: units}, against=reference, **later.options)
+        await after_any_count(self.client.receive, {sku: units}, against=reference)
         self.shelves[sku, record.location] += units
         record.outstanding -= Counter({sku: units})
         if not record.outstanding:
@@ -111,7 +116,7 @@ class Trader:
         reference = self.random.choice(list(self.records))
         record = self.records.pop(reference)
         goods = self.random.choice(["lost", "returned"]) if record.source else None
-        await self.client.close_incoming(reference, goods=goods)
+        await after_any_count(self.client.close_incoming, reference, goods=goods)
         if goods == "returned":
             for sku, units in record.outstanding.items():
                 self.shelves[sku, record.source] += units
