@@ -50,3 +50,8 @@ def test_server_that_a_fault_restarts_is_stopped_again_before_the_restore():
     run.world.after(MS, run.start, server)
     restore._stop_servers(run)
     assert not server.alive
+
+
+@pytest.mark.slow
+def test_restore_run_waits_out_a_late_beacon_of_the_stopped_cluster():
+    assert simulate(1732002219).failure == ""

@@ -14,6 +14,9 @@ from distinv.testing.simulator.cluster.clients import SimClient
 from distinv.testing.simulator.cluster.cluster import SimCluster
 from distinv.testing.simulator.cluster.settings import MS
 
+_GATE_CLOSED_MAX_US = 20_000 * MS
+"""A restored cluster counts a silent server as stopped after 15 seconds."""
+
 
 class _Stuck(Exception):
     """The cluster has made no progress. The message describes what did not happen."""
@@ -113,6 +116,7 @@ def _serve_old_clients(cluster: SimCluster, random: Random) -> None:
     clients = cluster.clients
     failure = "after the restore, an existing client is still waiting for a response"
     _run_commands(cluster, clients, failure)
+    _wait_for_restore_gates(cluster)
     for client in clients:
         client.crash()
     if cluster.plan.switching:
@@ -121,6 +125,18 @@ def _serve_old_clients(cluster: SimCluster, random: Random) -> None:
     failure = "the commands of the restarted clients did not complete after the restore"
     _run_commands(cluster, clients, failure)
     _wait(cluster, lambda: all(client.idle for client in clients), failure)
+
+
+def _wait_for_restore_gates(cluster: SimCluster) -> None:
+    """Wait out a late beacon of the stopped cluster, which rightly postpones the first command."""
+
+    def hears_old_cluster() -> bool:
+        engines = [server.engine for server in cluster.servers if server.alive]
+        return any(engine and engine.client_handler.restore_gate.others for engine in engines)
+
+    if hears_old_cluster():
+        world = cluster.world
+        world.run_until(world.now + _GATE_CLOSED_MAX_US, lambda: not hears_old_cluster())
 
 
 def _some_clients(cluster: SimCluster, random: Random) -> list[SimClient]:
