@@ -15,7 +15,8 @@ from distinv.inventory.protocol.gtins import gtin_of, has_check_digit
 
 _PART = re.compile(r"(?:\\[\\:;]|[^,;|\r\n])+")
 _ESCAPE = re.compile(r"\\([\\:;])")
-_TYPE = re.compile(r"\A(?:ean|upc|gtin|isbn|asin):\s*", re.IGNORECASE)
+_SHOPIFY_PREFIX = re.compile(r"\A(?:ean|upc|gtin|isbn|asin):\s*", re.IGNORECASE)
+"""The type before a barcode. This is the syntax of Shopify's export, and has no translations."""
 GTIN = re.compile(r"[0-9]{8}|[0-9]{11,14}")
 _PLACEHOLDERS = words_for("cell_no_barcode").exact
 _WHOLE_FLOAT = re.compile(r"[0-9]{6,15}\.0+")
@@ -52,7 +53,7 @@ def _split(cell: Any, *, is_literal: bool) -> list[str] | None:
     codes = []
     for part in _PART.findall(text):
         if not is_literal:  # Shopify writes types and escapes, as in `ean:1; A\:B`.
-            part = _ESCAPE.sub(r"\1", _TYPE.sub("", part.strip()))
+            part = _ESCAPE.sub(r"\1", _SHOPIFY_PREFIX.sub("", part.strip()))
         for code in _codes_in(part.strip()):
             _check_undamaged(code)
             if code.strip("0"):  # A code of only zeros is a placeholder.

@@ -110,7 +110,11 @@ class _Search:
         return found
 
     def _found_in(self, text: str, heading: str = "") -> Iterator[str]:
-        """Yield the references in a text. A bare number or word may be there by chance."""
+        """Yield the references of open records that occur in a text.
+
+        A plain number, or a plain word inside a longer text, counts only after a heading for
+        orders or transfers, because it could be a coincidence.
+        """
         text = text.lower()
         for found in self._pattern.finditer(text):
             name = found[0]
