@@ -24,6 +24,9 @@ def order(shop, tmp_path):
     return order
 
 
+ALL_IS_BOOKED = {"documents": {"PO-7": "replace"}}
+
+
 def outstanding(shop, reference="PO-7"):
     lines = shop.get_incoming(reference).lines
     return {line.sku: line.outstanding for line in lines if line.outstanding}
@@ -46,7 +49,7 @@ def test_received_units_are_not_expected(shop, order, headings):
         "PO-7,CUP,30,",
         ",Total,80,20",
     )
-    assert order(*lines).applied == order(*lines).replayed == 2
+    assert order(*lines, **ALL_IS_BOOKED).applied == order(*lines).replayed == 2
     assert outstanding(shop) == {"MUG": 30, "CUP": 30}
     assert shop.level("MUG").on_hand == 0
 
@@ -65,7 +68,7 @@ def test_received_units_are_converted_like_the_ordered_ones(shop, order):
     shop.put_item("SET", components={"CUP": 6})
     shop.put_item("TEA", unit="kg", scale=3)
     lines = "PO-7,SET,5,2,1", "PO-7,TEA,2.5,0.5,", "PO-7,MUG,4,1,12"
-    order("PO,SKU,Ordered,Received,pack_size", *lines)
+    order("PO,SKU,Ordered,Received,pack_size", *lines, **ALL_IS_BOOKED)
     assert outstanding(shop) == {"CUP": 18, "TEA": 2000, "MUG": 36}
 
 
@@ -106,14 +109,26 @@ def test_empty_status_is_a_question_although_the_number_is_repeated(order):
     assert question_of(order, *lines).kind == "status"
 
 
-def test_report_warns_of_units_that_only_the_file_has_received(shop, order):
+def test_delivery_that_only_the_file_shows_is_not_taken_off_twice(shop, order):
     shop.expect({"MUG": 50}, reference="PO-7")
     lines = "PO,SKU,Ordered,Received", "PO-7,MUG,50,20"
-    replace = {"documents": {"PO-7": "replace"}}
-    assert any("not against this one" in note for note in order(*lines, **replace).notes)
+    question = question_of(order, *lines)
+    assert "book the delivery first" in question.text
+    order(*lines, **question.answers[0].options)
     shop.receive({"MUG": 20}, against="PO-7")
-    assert not any("not against this one" in note for note in order(*lines, **replace).notes)
     assert outstanding(shop) == {"MUG": 30}
+    assert order(*lines).replayed == 1
+
+
+def test_new_orders_with_partly_received_lines_are_one_question(shop, order):
+    lines = "PO,SKU,Ordered,Received", "PO-7,MUG,50,20", "PO-8,CUP,9,4", "PO-9,JUG,5,5", ",CUP,2,0"
+    question = question_of(order, *lines)
+    assert question.kind == "partly_received"
+    assert "in PO-7, PO-8;" in question.text
+    assert shop.level("MUG").incoming == 0
+    order(*lines, **question.answers[0].options)
+    shop.receive({"MUG": 30}, against="PO-7")
+    assert [shop.level(sku).incoming for sku in ("MUG", "CUP", "JUG")] == [0, 7, 0]
 
 
 @pytest.mark.parametrize("line", ["PO-7,CUPP,30,0", "PO-7,,30,0"])
@@ -127,7 +142,7 @@ def test_rejected_line_keeps_its_order_open(shop, order, line):
 
 def test_yes_under_received_stands_for_the_whole_line(shop, order):
     rows = "PO-7,MUG,50,No,", "PO-7,CUP,30,Yes,6", "PO-7,JUG,8,1,"
-    order("PO,SKU,Qty,Received,pack_size", *rows)
+    order("PO,SKU,Qty,Received,pack_size", *rows, **ALL_IS_BOOKED)
     assert outstanding(shop) == {"MUG": 50, "JUG": 7}
 
 

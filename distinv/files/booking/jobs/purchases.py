@@ -78,11 +78,14 @@ class PurchaseImport(BatchImport):
         self._is_month_first = await self._backend.run_blocking(read_days)
         self._calls: list[tuple[Call[Receipt], Sequence[ImportRow]]] = []
         self._questions: list[Question] = []
+        self._new_and_partly_received: list[str] = []
         for (name, rows), record in zip(orders.items(), records, strict=True):
             try:
                 self._plan(name, rows, record)
             except InvalidRequest as error:
                 self._reject_order(rows, error)
+        if self._new_and_partly_received:
+            self._questions.append(_received_question(self._new_and_partly_received))
         if self._questions and not self.is_stopped:
             raise asking(*self._questions)
 
@@ -108,9 +111,12 @@ class PurchaseImport(BatchImport):
             text = Message("{name!r} is a shipment; give the order another number", name=name)
             raise InvalidRequest(text)
         terms = self._terms_of(name, rows)
-        is_lowered = units.total() < sum(row.quantity for row in rows if row.column != RECEIVED)
+        choice = (self._table.options.documents or {}).get(name)
+        # If those units were booked against the order afterwards, they would come off it twice.
+        has_unbooked_part = _has_unbooked_part(rows, units)
+        if old is None and has_unbooked_part and choice is None:
+            self._new_and_partly_received.append(name)
         if old is not None:
-            choice = (self._table.options.documents or {}).get(name)
             ordered = Counter({line.sku: line.expected for line in old.lines})
             if choice == "book":  # The order keeps the items that the file lacks.
                 units = Counter({**ordered, **units})
@@ -120,7 +126,7 @@ class PurchaseImport(BatchImport):
                 self.tally.accept({row.line for row in rows}, replayed=True)
                 return
             if choice is None:
-                self._questions.append(_change_question(name))
+                self._questions.append(_change_question(name, has_unbooked_part))
         if not units.total():
             if self.tally.rejected:  # The order of an unreadable line is unknown.
                 text = Message("{name!r} stays open until no other line is rejected", name=name)
@@ -138,13 +144,6 @@ class PurchaseImport(BatchImport):
         if terms.due:
             note = Message("{order}, which is due on {day}", order=note, day=f"{terms.due:%F}")
         self._table.notes.append(note)
-        if is_lowered:
-            note = Message(
-                "units that only the file has received are taken off {name!r}; if they are not in "
-                "stock yet, receive them without an order, and not against this one",
-                name=name,
-            )
-            self._table.notes.append(note)
 
     def _terms_of(self, name: str, rows: Sequence[ImportRow]) -> _Terms:
         locations = {row.location for row in rows if row.has_location}
@@ -202,6 +201,15 @@ def _expected_units(rows: Iterable[ImportRow], old: Incoming | None) -> Counter[
     return ordered
 
 
+def _has_unbooked_part(rows: Iterable[ImportRow], expected: Counter[str]) -> bool:
+    """Return whether only the file has received a part of a line, whose rest is expected."""
+    ordered: Counter[str] = Counter()
+    for row in rows:
+        if row.column != RECEIVED:
+            ordered[row.sku] += row.quantity
+    return any(0 < expected[sku] < quantity for sku, quantity in ordered.items())
+
+
 def _with_offer_to_skip(sku: str, problem: Problem, unlisted: Sequence[str]) -> Problem:
     """Add the answer that an unknown SKU, such as `FREIGHT`, is no item."""
     code, cause = problem
@@ -212,11 +220,30 @@ def _with_offer_to_skip(sku: str, problem: Problem, unlisted: Sequence[str]) -> 
     return code, Question("unlisted_items", "", cause, (skip,))
 
 
-def _change_question(name: str) -> Question:
+def _received_question(names: Sequence[str]) -> Question:
+    text = Message(
+        "the file shows partly received lines in {names}; if such goods are not in stock yet, "
+        "book their delivery first, and then import this file again",
+        names=", ".join(names),
+    )
+    label = Message("all received goods are booked; expect only the rest")
+    expect_rest = answer(label, documents=dict.fromkeys(names, "replace"))
+    return Question("partly_received", names[0], text, (expect_rest,))
+
+
+def _change_question(name: str, has_unbooked_part: bool) -> Question:
     text = Message("the purchase order {name!r} exists, and differs from the file", name=name)
+    if has_unbooked_part:
+        text = Message(
+            "the file shows more of {name!r} as received than is booked against it; if that "
+            "delivery is not in stock yet, leave the order as it is, and book the delivery first",
+            name=name,
+        )
     answers = (
         answer(Message("replace the whole order"), documents={name: "replace"}),
         answer(Message("change these items, and keep its others"), documents={name: "book"}),
         answer(Message("leave the order as it is"), documents={name: "skip"}),
     )
+    if has_unbooked_part:  # The first answer is the one that is always safe.
+        answers = answers[::-1]
     return Question("changed_purchase", name, text, answers)
