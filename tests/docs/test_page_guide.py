@@ -1,15 +1,15 @@
 """Follow the live page's guide, with its sample files and the labels that it quotes."""
 
 import re
-import tomllib
 from textwrap import dedent
 
 import pytest
-from documents import DOCS, ROOT, sections
+from documents import DOCS, sections
 from support.web.asgi_shop import running_page
 from support.web.tab import Tab
 
 from distinv.testing import MemoryCluster, jumping_clock
+from distinv.web.page.frame.language import LANGUAGES
 
 GUIDE = DOCS / "use/page.md"
 
@@ -21,7 +21,7 @@ def anyio_backend():
 
 @pytest.mark.parametrize("guide", ["page.md", "web-shop.md"])
 def test_labels_in_the_guide_exist_on_the_live_page(guide):
-    labels = tomllib.loads((ROOT / "distinv/web/page/de.toml").read_text("utf-8"))
+    labels = LANGUAGES["de"].texts
     text = " ".join((DOCS / "use" / guide).read_text("utf-8").split())
     quoted = set(re.findall(r'"(.*?)…?"', text))
     assert quoted

@@ -3,17 +3,17 @@
 import base64
 import re
 import shlex
-import tomllib
 from pathlib import Path
 
 import httpx
 import pytest
-from documents import DOCS, ROOT
+from documents import DOCS
 from support.cli.command_line import CommandLine
 from support.cli.shop_command import page_url, serve
 from support.web.forms import MULTIPART, forms_in, multipart
 
 from distinv.testing.ports import free_port
+from distinv.web.page.frame.language import LANGUAGES
 
 PAGE = DOCS / "use/week.md"
 DEADLINE_S = 60
@@ -87,7 +87,7 @@ def test_output_of_a_shops_week_matches_the_page(
 
 
 def test_labels_in_a_shops_week_exist_on_the_live_page() -> None:
-    labels = tomllib.loads((ROOT / "distinv/web/page/de.toml").read_text("utf-8"))
+    labels = LANGUAGES["de"].texts
     text = " ".join(PAGE.read_text("utf-8").split())
     quoted = set(re.findall(r'"(.*?)"', text))
     assert quoted

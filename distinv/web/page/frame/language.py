@@ -137,7 +137,7 @@ def _catalogs(folder: str) -> dict[str, str]:
 
 LANGUAGES = {
     "en": Language("en", ".", ",", {}, _catalog("en_rejections")),
-    "de": Language("de", ",", ".", _catalog("de"), _catalogs("de_importer")),
+    "de": Language("de", ",", ".", _catalogs("de"), _catalogs("de_importer")),
 }
 
 
