@@ -53,7 +53,7 @@ _BATCH_KEY = re.compile(r"(?P<import_id>.+):(?P<number>[0-9]+[ab]*)", re.DOTALL)
 _RANDOM_ID = re.compile(r"[0-9a-f]{16}")
 _UNCHOSEN_ID = re.compile(r"[0-9a-f]{16}(~[0-9]+)?")
 _NOTE = re.compile(r"(?:(?P<text>.*); )?import (?P<import_id>.{1,128})", re.DOTALL)
-_GENERATED_ID = re.compile(r"(?:^|; )import [0-9a-f]{16}\Z")
+_GENERATED_ID = re.compile(r"(?:^|; )import [0-9a-f]{16}(~[0-9]+)?\Z")
 _DOCUMENT = re.compile(
     r"(?:^| )\(document(?P<fields>(?: [a-z_]+=[^ ()]+)+)\)"
     r"(?=(?: \(dated [^()]+\))?(?:; import |\Z))"
@@ -111,7 +111,7 @@ def without_generated_id(note: str) -> str:
 
 def is_generated_undo_reference(reference: str) -> bool:
     """Return whether a reference looks like an undo's, with an id that no user chose."""
-    return re.fullmatch(UNDO_REFERENCE + "[0-9a-f]{16}", reference) is not None
+    return re.fullmatch(UNDO_REFERENCE + _UNCHOSEN_ID.pattern, reference) is not None
 
 
 def looks_marked(note: str) -> bool:

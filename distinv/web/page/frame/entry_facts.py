@@ -12,6 +12,7 @@ from distinv.files.booking.history.marks import (
     read_mark,
     without_generated_id,
 )
+from distinv.files.booking.history.rebookings import is_rebooking
 from distinv.model import TRANSIT, LedgerEntry
 from distinv.till.records import NOTE_PREFIX
 from distinv.web.page.frame.language import Language
@@ -25,6 +26,8 @@ def happened_at(entry: LedgerEntry) -> datetime:
 def shown_reference(reference: str | None, _: Language) -> str:
     if reference and is_generated_undo_reference(reference):
         return _("Undone import")
+    if is_rebooking(reference):
+        return _("Moved before a count")
     return "" if reference == UNNUMBERED else reference or ""
 
 

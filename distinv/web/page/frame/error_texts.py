@@ -7,7 +7,7 @@ from distinv._util.messages import text_of
 from distinv.api.open_orders import Obstacle, ShortageError, obstacles_of
 from distinv.client.live import LiveStock
 from distinv.credentials import Claims
-from distinv.inventory.protocol.rejections import Reason, Value, is_of_other_credential, reason_of
+from distinv.inventory.protocol.rejections import Reason, Value, reason_of
 from distinv.model import Shortage
 from distinv.web.page.frame.foreign_errors import describe_error
 from distinv.web.page.frame.item_names import item_or_substitute, name_of
@@ -23,57 +23,94 @@ class Explainer:
     """Whether the visitor is on the scan screen, which can also book a move."""
 
     def explain(self, error: errors.DistinvError) -> str:
-        """Return the message for an error, translated if the error is a common one."""
+        """Return the message for an error.
+
+        A rejection is explained by its reason, because one class of errors has many subjects.
+        """
+        _ = self._language
+        reason, values = reason_of(error)
+        if reason is Reason.INVALID:
+            text = self._explain_class(error)
+        else:
+            text = self._explain_reason(reason) or self._explain_delivery(reason, values)
+        if text := text or self._explain_quantities(error, reason):
+            return text
+        translated = _.translate(text_of(error))
+        if translated != str(error):
+            return translated
+        return describe_error(_, error, self._claims)
+
+    def _explain_class(self, error: errors.DistinvError) -> str:
+        """Return the text for a common error that has no reason, or "" for another one."""
         _ = self._language
         match error:
-            case errors.InsufficientStock() | errors.CountBelowCommitted():
-                return self._explain_shortages(error)
             case errors.OutcomeUnknown():
                 return _(
                     "The servers did not respond. Send the form again; it will be booked only once."
                 )
             case errors.Unavailable():
                 return _("The servers cannot be reached. Try again in a moment.")
-            case errors.IdempotencyKeyReused() if is_of_other_credential(error):
-                return _("This form was already booked under another sign-in.")
             case errors.IdempotencyKeyReused():
-                return _("This form was already booked with other values. Check the history.")
-            case errors.ItemDiscontinued():
-                return _("This item is discontinued.")
+                return self._explain_reason(Reason.KEY_REUSED)
             case errors.UnknownItem():
-                return _("There is no such item.")
-            case errors.UnknownLocation(reason=None):
+                return self._explain_reason(Reason.NO_ITEM)
+            case errors.UnknownLocation():
                 return _("There is no such location.")
             case errors.UnknownCount():
+                return self._explain_reason(Reason.NO_COUNT)
+        return ""
+
+    def _explain_reason(self, reason: Reason) -> str:
+        """Return the page's own text for a reason, or "" if the reason's template says enough."""
+        _ = self._language
+        match reason:
+            case Reason.KEY_OF_OTHER_CREDENTIAL:
+                return _("This form was already booked under another sign-in.")
+            case Reason.KEY_REUSED:
+                return _("This form was already booked with other values. Check the history.")
+            case Reason.DISCONTINUED:
+                return _("This item is discontinued.")
+            case Reason.NO_ITEM | Reason.NO_ITEM_YET:
+                return _("There is no such item.")
+            case Reason.NO_COUNT:
                 return _("There is no such stocktake.")
-            case errors.QuantityExceeded():
-                left = [self._describe_rest(shortage) for shortage in error.shortages]
-                if reason_of(error)[0] is Reason.TOO_FEW_IN_TRANSIT:
-                    text = _("Not booked. Still in transit: {items}.", items="; ".join(left))
-                    if self._is_scanning:
-                        return text + " " + _("Book further goods as a move.")
-                    return text + " " + _("The rest has arrived, come back or been lost.")
-                return _("Not booked. Left to return: {items}.", items="; ".join(left) or 0)
-            case errors.AlreadyExists() if reason_of(error)[0] is Reason.ALREADY_REVERSED:
+            case Reason.ALREADY_REVERSED:
                 return _("This booking has already been undone or returned in full.")
-            case errors.AlreadyExists():
+            case Reason.COUNT_APPLIED | Reason.COUNT_DISCARDED:
                 return _("This stocktake is closed.")
-            case errors.StaleVersion() if reason_of(error)[0] is Reason.UNIT_CHANGED_SINCE:
+            case Reason.UNIT_CHANGED_SINCE:
                 return _.irreversible_unit_change()
-            case errors.Rejected(reason="kit_is_fixed"):
+            case Reason.KIT_IS_FIXED:
                 cause = _("Not saved: this kit’s parts have moved, and orders may contain them.")
                 advice = _("For new contents, create a new item.")
                 return f"{cause} {advice}"
-            case errors.Rejected(reason="count_uncertain"):
+            case Reason.COUNT_UNCERTAIN:
                 return _("Nothing was booked. Answer the questions in the review, or count again.")
-            case errors.Rejected(reason=str(reason)) if reason.startswith("history_"):
+            case Reason.HISTORY_TOO_LONG | Reason.HISTORY_MISSING | Reason.HISTORY_UNCERTAIN:
                 return _("Not booked: the stock cannot be computed from the history. Count again.")
-        if text := self._explain_delivery(*reason_of(error)):
-            return text
-        translated = _.translate(text_of(error))
-        if translated != str(error):
-            return translated
-        return describe_error(_, error, self._claims)
+        return ""
+
+    def _explain_quantities(self, error: errors.DistinvError, reason: Reason) -> str:
+        """Return the text for an error that lists too small quantities, or "" for another one."""
+        _ = self._language
+        if isinstance(error, errors.InsufficientStock | errors.CountBelowCommitted):
+            # These reasons are about a limit and a count, and not about the available stock.
+            if reason not in (Reason.WAITING_FULL, Reason.COUNT_OUTDATED):
+                return self._explain_shortages(error)
+        if not isinstance(error, errors.QuantityExceeded):
+            return ""
+        left = "; ".join(map(self._describe_rest, error.shortages)) or 0
+        match reason:
+            case Reason.TOO_FEW_IN_TRANSIT:
+                text = _("Not booked. Still in transit: {items}.", items=left)
+                if self._is_scanning:
+                    return text + " " + _("Book further goods as a move.")
+                return text + " " + _("The rest has arrived, come back or been lost.")
+            case Reason.NOT_OPEN:
+                return _("Not booked. Still open in this order: {items}.", items=left)
+            case Reason.NOT_RETURNABLE | Reason.ORDER_NOT_RETURNABLE | Reason.RETURN_WAS_RECEIVED:
+                return _("Not booked. Left to return: {items}.", items=left)
+        return ""
 
     def _explain_delivery(self, reason: Reason, values: tuple[Value, ...]) -> str:
         """Return the text for a refusal of `apply.delivery_checks`, or "" for another reason."""
