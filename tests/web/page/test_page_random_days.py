@@ -192,7 +192,10 @@ class Day:
             if sku in advice:
                 phone.open(address)
                 phone.page.get_by_role("button", name=f"Count again: {sku}").click()
-                phone.page.wait_for_url("**last=*")
+                phone.page.wait_for_url(lambda url: "again=" in url or "last=" in url)
+                if "again=" in phone.page.url:
+                    phone.page.get_by_role("button", name="Count the shelf now").click()
+                    phone.page.wait_for_url("**last=*")
                 phone.count_total(sku, self.shelf[sku, "main"])
                 phone.settle()
 

@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 from zlib import crc32
 
 from distinv import calls
-from distinv.api.history.line_parts import AGAIN, SCAN, TOTAL
+from distinv.api.history.line_parts import AGAIN, SCAN, TOTAL, Part
 from distinv.api.history.stocktake_copies import StocktakeCopy
 from distinv.errors import Rejected, TooManyLines
 from distinv.inventory.protocol.rejections import Reason, reason_of
@@ -17,7 +17,7 @@ from distinv.web.idempotency import is_stored
 from distinv.web.page.counting import counting_device, joining
 from distinv.web.page.counting.joining import read_stocktake
 from distinv.web.page.frame.language import FormError
-from distinv.web.page.frame.typed_quantities import typed_quantity
+from distinv.web.page.frame.typed_quantities import typed_total
 from distinv.web.page.frame.typed_times import FIELD_CHARS, past_time
 from distinv.web.page.frame.visit import Visit
 from distinv.web.page.goods import header, queued
@@ -70,10 +70,7 @@ async def record_scan(visit: Visit, number: int, item: Item) -> Recorded:
         raise FormError(
             _("{sku} is measured in {unit}: enter the total.", sku=item.sku, unit=item.unit)
         )
-    quantity = 1
-    if total:
-        terms = total.removeprefix("+").split("+")
-        quantity = sum(typed_quantity(visit, term, item) for term in terms)
+    quantity = typed_total(visit, total, item) if total else 1
     if item.components and not quantity:  # This would record that there are none of the parts.
         raise FormError(_("Enter a quantity above 0."))
     stocktake = await add(visit, number, item.sku, quantity, reason=TOTAL if total else SCAN)
@@ -118,7 +115,7 @@ async def add(visit: Visit, number: int, sku: str, quantity: int, *, reason: str
     scanned = queued.made_at(visit) or header.time(visit)
     units_by_time: dict[datetime | None, dict[str, int]] = {}
     for counted_sku in units:
-        time = typed if typed and _still_applies(visit, typed, stocktake, counted_sku) else scanned
+        time = typed if still_applies(visit, typed, stocktake, counted_sku) else scanned
         units_by_time.setdefault(time, {})[counted_sku] = units[counted_sku]
     if scanned in units_by_time:
         await _check_doubt(visit, location, units_by_time[scanned])
@@ -150,8 +147,10 @@ async def add(visit: Visit, number: int, sku: str, quantity: int, *, reason: str
     return stocktake.header.id
 
 
-def _still_applies(visit: Visit, typed: datetime, stocktake: StocktakeCopy, sku: str) -> bool:
-    """Return False if this device has pressed "Count again" for the item since the typed time."""
+def still_applies(visit: Visit, typed: datetime | None, stocktake: StocktakeCopy, sku: str) -> bool:
+    """Return whether a time is typed, and this device has not chosen to count the shelf since."""
+    if typed is None:
+        return False
     if sku not in stocktake.parts:
         return True
     recount_us = stocktake.parts[sku].recounts_us.get(counting_device.note(visit), 0)
@@ -196,8 +195,9 @@ def differences_of_kit(kit: Item, lines: Mapping[str, CountLine]) -> str:
 async def take_back(visit: Visit, number: int, sku: str, action: str) -> int:
     """Remove one scan, a part or a whole line, unless a line has changed since the visitor saw it.
 
-    The form repeats the difference of each line. The servers do the subtraction, so an entry that
-    another process adds meanwhile remains. Returns the count of a removed line, or else 0.
+    The form names the part, or repeats the difference of each line. The servers do the subtraction,
+    so an entry that another process adds meanwhile remains. Returns the count of a removed line, or
+    else 0.
     """
     _ = visit.language
     if await _was_sent(visit, sku):
@@ -211,7 +211,9 @@ async def take_back(visit: Visit, number: int, sku: str, action: str) -> int:
     differences = visit.form.get("difference", "").split()
     for counted_sku, shown in zip_longest(scan, differences):
         line = lines.get(counted_sku)
-        if line is None or shown != str(line.variance) or (line.superseded and action != "again"):
+        if line is None or (line.superseded and action != "again"):
+            raise _line_changed(visit)
+        if action != "remove-part" and shown != str(line.variance):
             raise _line_changed(visit)
     counted = lines[sku].counted if sku in lines else 0
     remove = partial(calls.remove_from_count, number, note=counting_device.note(visit) or None)
@@ -220,7 +222,8 @@ async def take_back(visit: Visit, number: int, sku: str, action: str) -> int:
         steps = [remove([counted_sku], quantity=units) for counted_sku, units in scan.items()]
         is_removed = counted == 1
     elif action == "again":
-        steps = [remove([sku], reason=AGAIN)]
+        keeps_time = visit.form.get("recount") == "figure"
+        steps = [remove([sku], reason=None if keeps_time else AGAIN)]
         is_removed = True
     else:
         # Subtracting only the part would keep its time, so the other parts are recorded again.
@@ -236,12 +239,18 @@ async def take_back(visit: Visit, number: int, sku: str, action: str) -> int:
     return counted if is_removed else 0
 
 
+def name_of_part(part: Part) -> str:
+    """Identify a part by its content, because its position changes when another is removed."""
+    return f"{part.first_us}-{part.quantity}-{crc32(part.note.encode()):x}"
+
+
 def _other_parts(visit: Visit, stocktake: StocktakeCopy, sku: str) -> list[calls.Call[Any]]:
     """Return the calls that record all parts of a line, except the one in the address."""
     parts = list(stocktake.parts[sku].parts) if sku in stocktake.lines else []
-    if visit.number("part") >= len(parts):
+    names = [name_of_part(part) for part in parts]
+    if visit.query.get("part") not in names:
         raise _line_changed(visit)
-    del parts[visit.number("part")]
+    del parts[names.index(visit.query["part"])]
     steps: list[calls.Call[Any]] = []
     for part in parts:
         record = partial(

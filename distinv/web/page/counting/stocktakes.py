@@ -29,6 +29,7 @@ from distinv.web.page.counting import (
     joining,
     late_counts,
     line_changes,
+    recounts,
 )
 from distinv.web.page.counting.joining import read_stocktake
 from distinv.web.page.frame.language import FormError
@@ -79,7 +80,6 @@ class Review(NamedTuple):
     expecting: Sequence[str] = ()
     """The references of the open records that may explain a surplus."""
     sums: Sequence[CountLine] = ()
-    uncertain: Sequence[CountLine] = ()
     old_lines: int = 0
 
 
@@ -166,21 +166,37 @@ async def _discard_abandoned(visit: Visit, number: int) -> None:
 
 
 async def stocktake(visit: Visit, remedies: Remedies | None = None) -> Response:
-    """Show the counted lines, the items that are not counted yet, or the review before applying."""
-    remedies = remedies or Remedies()
-    show = visit.query.get("show", "")
-    _stop_if_unchanged(visit, show)
+    """Show a stocktake, or the question that precedes counting one of its items again."""
+    _stop_if_unchanged(visit, visit.query.get("show", ""))
     try:
         at = line_changes.typed_time(visit)
     except FormError as error:
         at = None
         visit.fail(error)
     stocktake = await read_stocktake(visit, visit.number("id"), READ_TIMEOUT_S)
+    visit.template_values.update(
+        stocktake=stocktake,
+        at=at,
+        when=line_changes.typed_text(visit),
+        still_applies=partial(line_changes.still_applies, visit, at, stocktake),
+        author_of=partial(_author_of, visit),
+        name_of_part=line_changes.name_of_part,
+        datetime_of=datetime_of,
+    )
+    if sku := visit.query.get("again"):
+        return recounts.ask(visit, stocktake, sku)
+    return await _show(visit, stocktake, remedies or Remedies())
+
+
+async def _show(visit: Visit, stocktake: StocktakeCopy, remedies: Remedies) -> Response:
+    """Show the counted lines, the items that are not counted yet, or the review before applying."""
+    show = visit.query.get("show", "")
     # The browser's queue needs only the outcome of its entry. A live update brings the lists.
     is_brief = bool(visit.query.get("brief"))
     count = stocktake.count(with_lines=not is_brief)
     may_count = count.state == "open" and visit.may("count", [count.location])
-    differences = [line for line in count.lines if line.variance and not line.superseded]
+    differences = [line for line in count.lines if _may_change_stock(line)]
+    certain = [line for line in differences if not line.uncertain]
     uncounted = Uncounted(None) if is_brief else await _uncounted(visit, count)
     rows: list[CountLine] | list[str]
     review = Review()
@@ -198,29 +214,25 @@ async def stocktake(visit: Visit, remedies: Remedies | None = None) -> Response:
     response = visit.render(
         "counting/stocktake",
         copy=visit.stock.copy,
-        stocktake=stocktake,
         count=count,
         show=show,
         review=review,
-        at=at,
-        when=line_changes.typed_text(visit),
         may_count=may_count,
         rows=rows[(page - 1) * ROWS : page * ROWS],
         page=page,
         pages=pages,
         uncounted=uncounted,
         expected=partial(_expected, visit, count),
-        differences=len(differences),
+        differences=len(certain),
+        uncertain=[line for line in differences if line.uncertain],
         side_field=_SIDE_FIELD,
-        totals=_totals(visit, differences),
+        totals=_totals(visit, certain),
         last=stocktake.lines.get(last_sku),
         last_kit=last_item if last_item.components else None,
         differences_of_kit=line_changes.differences_of_kit,
         is_undone=count.id in await _undone(visit, [count]),
         remedies=remedies,
         suggestion=_in_other_case(visit, remedies.unknown_code),
-        author_of=partial(_author_of, visit),
-        datetime_of=datetime_of,
         time_cookie=counting_device.cookie_name(visit),
         time_cookie_age_s=counting_device.SETTING_AGE_S,
         in_use_cookie=counting_device.in_use_cookie_name(visit),
@@ -239,9 +251,12 @@ async def _review(
         orders=orders[: counted_orders.ORDERS_SHOWN],
         expecting=await records_of_surplus(visit, count),
         sums=_doubtful_sums(stocktake),
-        uncertain=[line for line in count.lines if line.uncertain],
         old_lines=sum(_is_old(visit, stocktake, line) for line in differences),
     )
+
+
+def _may_change_stock(line: CountLine) -> bool:
+    return bool(line.variance or line.uncertain) and not line.superseded
 
 
 def _is_old(visit: Visit, stocktake: StocktakeCopy, line: CountLine) -> bool:
@@ -319,6 +334,8 @@ async def _book(visit: Visit) -> Response:
             if action == "orders":
                 await counted_orders.book_answers(visit, await visit.client.get_count(number))
                 return visit.redirect(visit.address())
+            if action == "again" and await recounts.must_ask(visit, number, sku):
+                return visit.redirect(visit.address(again=sku, sku="", last="", at=when))
             if action == "discard":
                 await visit.client.discard_count(number, idempotency_key=form.get("key"))
             elif action in ("take-back", "remove-part", "again"):
@@ -401,19 +418,21 @@ async def _apply(visit: Visit, number: int) -> Response:
         return late_counts.ask(visit, error, (await read_stocktake(visit, number)).lines)
     except StaleVersion:
         count = await visit.client.get_count(number)
-        if count.state == "open" and version not in (None, count.version):
-            raise FormError(
-                _("Nothing was booked, because the differences have changed. Check them again.")
-            ) from None
-        raise
+        if count.state != "open" or version is None or version == count.version:
+            raise
+        text = _("Nothing was booked, because the differences have changed. Check them again.")
+        if await late_counts.has_rebooked(visit, after_seq=version):
+            done = _("The imported goods are now booked before the count.")
+            advice = _("The stocktake is still open: check its new differences, and book them.")
+            text = f"{done} {advice}"
+        raise FormError(text) from None
     return await visit.booked(receipt, "/ui/stocktake", id=number)
 
 
 def _doubtful_sums(stocktake: StocktakeCopy) -> list[CountLine]:
     """Return the lines that change the stock and may count a shelf twice, largest surplus first."""
     lines = [line for sku, line in stocktake.lines.items() if stocktake.may_overlap([sku])]
-    changing = [line for line in lines if (line.variance or line.uncertain) and not line.superseded]
-    return sorted(changing, key=lambda line: -line.variance)
+    return sorted(filter(_may_change_stock, lines), key=lambda line: -line.variance)
 
 
 def _sides(visit: Visit) -> dict[str, Any]:
@@ -440,7 +459,9 @@ async def table(visit: Visit) -> FilteredRows:
         for line in _differences_first(count):
             item = visit.item(line.sku)
             amounts = map(item.from_units, (line.expected, line.counted))
-            difference = _("Superseded") if line.superseded else item.from_units(line.variance)
+            difference = _("Uncertain") if line.uncertain else item.from_units(line.variance)
+            if line.superseded:
+                difference = _("Superseded")
             yield item.sku, item.name, item.unit, count.location, *amounts, difference
 
     if visit.query.get("show") == "uncounted":
@@ -461,9 +482,7 @@ def _expected(visit: Visit, count: Count, sku: str) -> int:
 
 
 def _differences_first(count: Count) -> list[CountLine]:
-    return sorted(
-        count.lines, key=lambda line: line.superseded or not (line.variance or line.uncertain)
-    )
+    return sorted(count.lines, key=lambda line: not _may_change_stock(line))
 
 
 async def _uncounted(visit: Visit, count: Count) -> Uncounted:

@@ -1,11 +1,14 @@
 """The quantities that a visitor types, into a field that a scanner may have filled instead."""
 
+import re
+
 from distinv.model import Item
 from distinv.web.page.frame.language import FormError, QuantityQuestioned
 from distinv.web.page.frame.visit import Visit
 
 _CODE_CHARS_MIN, _CODE_CHARS_MAX = 4, 40
 """Lengths of a code that is recognized next to other text in a field."""
+_TIMES = re.compile(r"\s*[xX×*]\s*")
 
 
 def typed_quantity(visit: Visit, text: str, item: Item, confirmed: str | None = None) -> int:
@@ -33,6 +36,22 @@ def typed_quantity(visit: Visit, text: str, item: Item, confirmed: str | None = 
     raise QuantityQuestioned(
         _("Is {text} really the quantity? {code} is the code of {name}.", **values), text
     )
+
+
+def typed_total(visit: Visit, text: str, item: Item) -> int:
+    """Parse a sum of quantities and products, such as `3x24 + 5`. Raises FormError."""
+    terms = text.removeprefix("+").split("+")
+    return sum(_typed_term(visit, term.strip(), item) for term in terms)
+
+
+def _typed_term(visit: Visit, term: str, item: Item) -> int:
+    factors = _TIMES.split(term)
+    if len(factors) == 2 and all(factors) and code_in(visit, term) is None:
+        for packs, content in factors, factors[::-1]:
+            if packs.isdecimal():
+                whole_packs = visit.language.quantity(packs, Item(""))
+                return whole_packs * typed_quantity(visit, content, item)
+    return typed_quantity(visit, term, item)
 
 
 def code_in(visit: Visit, text: str) -> tuple[str, str] | None:

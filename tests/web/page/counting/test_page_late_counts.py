@@ -54,10 +54,20 @@ async def test_review_asks_and_shows_the_new_differences(client, tab, counted_at
     await client.record_count(count, {"MUG": 5}, occurred_at=counted_at)
     await tab.open(f"/ui/stocktake?id={count.id}&show=review")
     await tab.press("Book the differences")
-    assert "differences have changed" in await answer_included(tab)
+    assert "now booked before the count" in await answer_included(tab)
     await tab.press("Book the differences")
     assert (await client.get_count(count)).state == "applied"
     assert await client.available("MUG") == 5
+
+
+async def test_message_names_no_rebooking_if_the_answer_moved_no_goods(client, tab, counted_at):
+    count = await client.open_count()
+    await client.record_count(count, {"MUG": 5}, occurred_at=counted_at)
+    await tab.open(f"/ui/stocktake?id={count.id}&show=review&lang=de")
+    assert "Die am 20" in await tab.press("Differenzen buchen")
+    field, side = re.search(r'name="(moved-[^"]+)" value="(after [^"]+)"', tab.html).groups()
+    await client.record_count(count, {"MUG": 6}, occurred_at=counted_at)
+    assert "Nichts wurde gebucht" in await tab.form("questions").submit(tab, **{field: side})
 
 
 async def test_count_again_removes_the_line_in_question(client, tab, counted_at):
@@ -68,6 +78,7 @@ async def test_count_again_removes_the_line_in_question(client, tab, counted_at)
     button = r'formaction="([^"]+)" name="difference" value="(\d+)">Count MUG again'
     address, difference = re.search(button, tab.html).groups()
     await tab.post(html.unescape(address), action="again", difference=difference, key="again")
+    await tab.press("Count the shelf now")
     assert (await client.get_count(count)).lines == ()
 
 

@@ -62,7 +62,7 @@ async def remove_part(tab, index):
 
 async def quantities_of_parts(tab):
     await tab.open(COUNT)
-    return [int(quantity) for quantity in re.findall(r"<li><b>(\d+)</b>", tab.html)]
+    return [int(quantity) for quantity in re.findall(r"<li [^>]*><b>(\d+)</b>", tab.html)]
 
 
 async def test_totals_add_up_once_and_show_their_sum(shop, tabs):
@@ -75,6 +75,26 @@ async def test_totals_add_up_once_and_show_their_sum(shop, tabs):
     assert 'class="notice warn' in second.html
     assert "Someone else" in second.text
     assert await counted(shop) == {"MUG": 19}
+
+
+@pytest.mark.parametrize(
+    ("code", "total", "units"),
+    [
+        ("MUG", "3x24", 72),
+        ("MUG", "3 × 24 + 2X6 + 5", 89),
+        ("MUG", "3*24", 72),
+        ("FLOUR", "3x0.5", 1500),
+        ("FLOUR", "0,5 x 3", 1500),
+        *[("MUG", total, None) for total in ("3x", "x3", "3x-2", "3x0.5", "2x3x4", "6x12")],
+        ("FLOUR", "0.5x0.5", None),
+    ],
+)
+async def test_total_can_have_products_that_are_not_codes(shop, tabs, code, total, units):
+    await shop.client.put_item("6x12")
+    await shop.stock.wait((await shop.client.get_item("6x12")).version)
+    await send(tabs[0], "scan", code=code, total=total)
+    assert (await counted(shop)).get(code) == units
+    assert tabs[0].status == (200 if units else 400)
 
 
 async def test_scans_are_one_part_per_device_until_a_pause(tabs):
@@ -134,6 +154,7 @@ async def test_count_again_ends_the_typed_time_only_for_its_item(shop, tabs):
     await shop.client.receive({"FLOUR": 1000})
     await send(tab, "scan", code="MUG", total="9", at="2020-01-31T10:00")
     await send(tab, "again")
+    await tab.press("Count the shelf now")
     await send(colleague, "scan", code="MUG")
     await send(colleague, "again")
     await send(tab, "scan", code="SET")

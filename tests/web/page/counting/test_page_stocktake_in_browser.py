@@ -182,7 +182,7 @@ def test_stocktake_that_a_colleague_books_loses_its_forms_and_shows_its_undo(sho
     reviewer, colleague = shop.phone(f"{COUNT}&show=review"), shop.phone(f"{COUNT}&show=review")
     colleague.press("Book the differences")
     for phone in counter, reviewer:
-        expect(phone.page.locator("main form")).to_have_count(0)
+        expect(phone.page.locator("main form:not(#scan)")).to_have_count(0)
     colleague.page.get_by_role("button", name="Undo").click()
     expect(colleague.page.locator("#summary .badge")).to_have_text("Undone")
     colleague.open("/ui/stocktakes")
@@ -199,6 +199,7 @@ def test_item_that_sold_more_than_was_counted_is_counted_again_now(shop):
     expect(phone.page.locator("#problem")).to_contain_text("more was sold or removed than was")
     look(phone, "more-sold")
     phone.page.get_by_role("button", name="Count MUG again").click()
+    phone.page.get_by_role("button", name="Count the shelf now").click()
     expect(phone.page.locator("#last")).to_contain_text("Line removed: 4")
     expect(phone.page.locator("[name=code]")).to_be_focused()
     phone.page.wait_for_load_state()

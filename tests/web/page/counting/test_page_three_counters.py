@@ -162,6 +162,8 @@ class Stocktake:
         if not device.is_connected:
             return
         await device.press_last("again", sku)
+        if "Someone else has counted this item too" in device.tab.text:
+            await device.tab.press("Count the shelf now")
         self.looks[sku].clear()
         await anyio.sleep(2)
         await device.enter(sku, "+".join(map(str, self.units[sku])))
