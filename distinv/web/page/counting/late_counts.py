@@ -2,8 +2,6 @@
 
 from collections.abc import Mapping
 from datetime import datetime
-from functools import partial
-from typing import NamedTuple
 
 from starlette.responses import Response
 
@@ -21,13 +19,6 @@ _TIME_VALUES = "booked", "moved", "time", "earlier", "later"
 """The values of a question or an answer that are times, in the zone of this process."""
 
 
-class Wording(NamedTuple):
-    """A translated message that is not formatted yet."""
-
-    template: str
-    values: Mapping[str, object]
-
-
 def answers(visit: Visit) -> dict[str, str]:
     """Return the argument `moved` for the count that a form books."""
     return {
@@ -40,15 +31,11 @@ def answers(visit: Visit) -> dict[str, str]:
 def ask(visit: Visit, error: AnswerNeeded, lines: Mapping[str, CountLine]) -> Response:
     """Show the questions. `lines` has a stocktake's lines by SKU, and none for a single count."""
     questions = {_FIELD + question.subject: question for question in error.questions}
-    wording = partial(_with_local_times, visit.language)
-    return visit.render(
-        "counting/late_count", 409, questions=questions, lines=lines, wording=wording
-    )
+    return visit.render("counting/late_count", 409, questions=questions, lines=lines, shown=_shown)
 
 
-def _with_local_times(language: Language, text: str) -> Wording:
-    """Translate a message, and mark its times so that the browser shows them in its own zone."""
-    assert isinstance(text, Message)
+def _shown(text: Message, language: Language) -> dict[str, object]:
+    """Return a message's values, with times that the browser will show in its own zone."""
     values = dict(text.values)
     for name, value in text.values.items():
         if name in _TIME_VALUES:
@@ -56,8 +43,7 @@ def _with_local_times(language: Language, text: str) -> Wording:
             values[name] = macros("frame/parts", language).time(time)
         elif isinstance(value, Message):
             values[name] = language.translate(value)
-    template = language.templates.get(text.template, text.template)
-    return Wording(template[:1].upper() + template[1:], values)
+    return values
 
 
 async def has_rebooked(visit: Visit, after_seq: int) -> bool:

@@ -11,7 +11,7 @@ from distinv.web.page.frame.visit import Visit
 async def must_ask(visit: Visit, number: int, sku: str) -> bool:
     """Return whether a form that counts an item again lacks an answer."""
     stocktake = await read_stocktake(visit, number)
-    if "recount" in visit.form or not _can_ask(visit, stocktake, sku):
+    if "recount" in visit.form or not stocktake.is_open or sku not in stocktake.lines:
         return False
     has_time = line_changes.typed_text(visit) or counting_device.recall(visit)
     return bool(has_time) or _has_parts_of_others(visit, stocktake, sku)
@@ -19,16 +19,11 @@ async def must_ask(visit: Visit, number: int, sku: str) -> bool:
 
 def ask(visit: Visit, stocktake: StocktakeCopy, sku: str) -> Response:
     """Show the question, or the stocktake if the line is gone, as it is after the Back button."""
-    if not _can_ask(visit, stocktake, sku):
+    may_count = stocktake.is_open and visit.may("count", [stocktake.header.location])
+    if not may_count or sku not in stocktake.lines:
         return visit.redirect(visit.address(again=""))
     is_shared = _has_parts_of_others(visit, stocktake, sku)
     return visit.render("counting/recount", line=stocktake.lines[sku], is_shared=is_shared)
-
-
-def _can_ask(visit: Visit, stocktake: StocktakeCopy, sku: str) -> bool:
-    """Return whether the stocktake has a line for the item, which the visitor may remove."""
-    may_count = stocktake.is_open and visit.may("count", [stocktake.header.location])
-    return may_count and sku in stocktake.lines
 
 
 def _has_parts_of_others(visit: Visit, stocktake: StocktakeCopy, sku: str) -> bool:

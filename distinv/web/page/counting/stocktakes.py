@@ -196,7 +196,6 @@ async def _show(visit: Visit, stocktake: StocktakeCopy, remedies: Remedies) -> R
     count = stocktake.count(with_lines=not is_brief)
     may_count = count.state == "open" and visit.may("count", [count.location])
     differences = [line for line in count.lines if _may_change_stock(line)]
-    certain = [line for line in differences if not line.uncertain]
     uncounted = Uncounted(None) if is_brief else await _uncounted(visit, count)
     rows: list[CountLine] | list[str]
     review = Review()
@@ -223,10 +222,10 @@ async def _show(visit: Visit, stocktake: StocktakeCopy, remedies: Remedies) -> R
         pages=pages,
         uncounted=uncounted,
         expected=partial(_expected, visit, count),
-        differences=len(certain),
+        differences=len(differences),
         uncertain=[line for line in differences if line.uncertain],
         side_field=_SIDE_FIELD,
-        totals=_totals(visit, certain),
+        totals=_totals(visit, [line for line in differences if not line.uncertain]),
         last=stocktake.lines.get(last_sku),
         last_kit=last_item if last_item.components else None,
         differences_of_kit=line_changes.differences_of_kit,

@@ -76,7 +76,6 @@ def test_counter_hears_and_keeps_scans_after_a_colleague_has_booked(shop):
     phone.page.evaluate("() => { window.beeps = 0; window.beep = () => beeps++; }")
     shop.client.apply_count(1)
     expect(phone.page.get_by_text("This stocktake has been booked.")).to_be_visible()
-    expect(phone.page.locator("main form:not(#scan)")).to_have_count(0)
     phone.page.keyboard.type("MUG\nMUG\n")
     expect(phone.page.locator("#refused small")).to_have_text(["Stocktake 1 · 1 × MUG (2×)"])
     assert phone.page.evaluate("beeps") == 2

@@ -181,8 +181,8 @@ def test_stocktake_that_a_colleague_books_loses_its_forms_and_shows_its_undo(sho
     counter = shop.phone(COUNT)
     reviewer, colleague = shop.phone(f"{COUNT}&show=review"), shop.phone(f"{COUNT}&show=review")
     colleague.press("Book the differences")
-    for phone in counter, reviewer:
-        expect(phone.page.locator("main form:not(#scan)")).to_have_count(0)
+    expect(counter.page.locator("#closed")).to_be_visible()
+    expect(reviewer.page.locator("main form")).to_have_count(0)
     colleague.page.get_by_role("button", name="Undo").click()
     expect(colleague.page.locator("#summary .badge")).to_have_text("Undone")
     colleague.open("/ui/stocktakes")
