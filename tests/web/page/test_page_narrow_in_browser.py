@@ -24,6 +24,7 @@ _CROWDED_TABS = """[...document.querySelectorAll("nav > *, .tabs > *")].filter((
     const isCut = box.right > tab.parentElement.getBoundingClientRect().right + 1;
     return isCut || box.width - label.getBoundingClientRect().width < 6;
 }).map((tab) => tab.textContent)"""
+_NAVIGATION_TEXT_PX = "parseFloat(getComputedStyle(document.querySelector('nav a')).fontSize)"
 
 
 @pytest.fixture(scope="module")
@@ -88,10 +89,20 @@ def test_choices_of_the_report_are_not_cut_off(phone, language):
     assert phone.page.evaluate(_CUT_CHOICES) == []
 
 
+@pytest.fixture(params=[16, 32], ids=["normal text", "large text"])
+def text_size(phone, request):
+    """Set the size of text in pixels, as the browser's settings do."""
+    settings = phone.page.context.new_cdp_session(phone.page)
+    settings.send("Page.setFontSizes", {"fontSizes": {"standard": request.param}})
+    yield request.param
+    settings.send("Page.setFontSizes", {"fontSizes": {"standard": 16}})
+
+
 @pytest.mark.parametrize("language", ["en", "de"])
-def test_navigation_and_tabs_have_room_for_their_labels(shop, phone, language):
+def test_navigation_and_tabs_have_room_for_their_labels(shop, phone, language, text_size):
     count = shop.client.open_count()
     views = "orders?", "incoming?", "scan?", "history?", f"stocktake?id={count.id}"
     for view in "/?", *[f"/ui/{view}" for view in views]:
         phone.open(f"{view}&lang={language}")
         assert phone.page.evaluate(_CROWDED_TABS) == [], view
+    assert phone.page.evaluate(_NAVIGATION_TEXT_PX) > text_size * 0.6
