@@ -3,10 +3,11 @@
 `templates/goods/deliveries.html` has the form's fields.
 """
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Mapping
 from contextlib import suppress
 from datetime import datetime
+from decimal import Decimal
 from functools import partial
 from typing import ClassVar, Unpack
 
@@ -17,12 +18,7 @@ from distinv.api.backend import backend_of
 from distinv.api.builders.base import CommandOptions
 from distinv.api.deliveries import refusal_of
 from distinv.api.history.surplus import CountWithSurplus, count_with_surplus
-from distinv.errors import (
-    DistinvError,
-    IdempotencyKeyReused,
-    Rejected,
-    UnknownLocation,
-)
+from distinv.errors import DistinvError, IdempotencyKeyReused, Rejected, UnknownLocation
 from distinv.files.booking.documents.records import outstanding_of, record_named
 from distinv.inventory.protocol.commands import ReceiveAgainst
 from distinv.inventory.protocol.rejections import Reason, reason_of
@@ -122,6 +118,13 @@ class Delivery:
     @property
     def extra(self) -> Counter[str]:
         return self.units - self.outstanding
+
+    def total(self, goods: Mapping[str, int]) -> str:
+        """Add up goods that have the same unit, as in "3 + 1.5 kg"."""
+        amounts = defaultdict[str, Decimal](Decimal)
+        for item in map(self._visit.item, goods):
+            amounts[item.unit] += item.from_units(goods[item.sku])
+        return " + ".join(self._visit.language.amount(amounts[unit], unit) for unit in amounts)
 
     @property
     def source(self) -> str | None:

@@ -119,14 +119,10 @@ class Submission:
         return result
 
     async def _try_completed(self, time: datetime) -> Receipt | Reservation | None:
-        """Like `_send_completed`, but return None if the servers do not support `happened`."""
-        if not queued.can_report(self._visit):
-            return None
-        return await self._send_completed(time)
-
-    async def _send_completed(self, time: datetime) -> Receipt | Reservation:
-        """Book goods that have moved. An unconfirmed move still needs the stock at its source."""
+        """Book goods that have moved, or return None if the servers do not support `happened`."""
         visit = self._visit
+        if not queued.can_report(visit):
+            return None
         if self._move is None or is_confirmed(visit):
             return await self._command(time, happened=True)
         if queued.grace_left(visit, time) <= timedelta(0):

@@ -2,6 +2,7 @@
 
 from base64 import b32encode
 from collections.abc import Awaitable, Callable, Collection, Mapping
+from contextlib import suppress
 from functools import partial
 from hashlib import blake2b
 from typing import NamedTuple
@@ -14,7 +15,7 @@ from distinv.model import TRANSIT, LedgerEntry, Receipt
 from distinv.web.page.frame.language import FormError
 from distinv.web.page.frame.typed_quantities import code_in
 from distinv.web.page.frame.typed_times import FIELD_CHARS
-from distinv.web.page.frame.visit import PageRoute, Visit, new_key, with_query
+from distinv.web.page.frame.visit import READ_TIMEOUT_S, PageRoute, Visit, new_key, with_query
 from distinv.web.page.goods import header, queued
 from distinv.web.page.goods.booking import Booking, read_booking, show_notice, with_record
 from distinv.web.page.goods.counted_deliveries import ANSWER_FIELD
@@ -22,12 +23,14 @@ from distinv.web.page.goods.deliveries import Delivery
 from distinv.web.page.goods.draft import FIELDS_PER_LINE, LINES_MAX, Draft, line_of
 from distinv.web.page.goods.kits import in_parts
 from distinv.web.page.goods.movements import booked_items, with_booked_items
+from distinv.web.page.goods.order_sales import OrderSale
 from distinv.web.page.goods.reporting import CONFIRMATION, CountedSince, Move, Submission
 
 PATH = "/ui/scan"
 _RIGHTS = {"delivery": "receive", "move": "receive", "sale": "sell", "write-off": "count"}
 """The right that each kind of booking needs."""
-_KINDS = {"receive": "delivery", "transfer": "move", "ship": "sale", "adjust": "write-off"}
+_SALES = {"ship": "sale", "fulfill": "sale"}
+_KINDS = {"receive": "delivery", "transfer": "move", "adjust": "write-off", **_SALES}
 """The kind of booking for each kind of ledger entry."""
 _KEPT = ("kind", "location", "destination", "arrival", "reason")
 """The fields that keep their values after a booking."""
@@ -138,6 +141,14 @@ class _Screen:
         note = settings["delivery_note"].strip()
         return Delivery.of(self._visit, settings, settings["location"], self.draft.totals(), note)
 
+    def _order_sale(self) -> OrderSale | None:
+        visit, settings = self._visit, self.settings
+        number = settings["reference"].strip()
+        if settings["kind"] != "sale" or not number or not self.draft.lines:
+            return None
+        units = in_parts(visit.stock.copy, self.draft.totals())
+        return OrderSale(visit, settings["location"], units, number, visit.form.get("order", ""))
+
     def _shipment_reference(self) -> str:
         """Return the typed reference, or derive one from the key, so that a retry has it too."""
         digest = blake2b(self.settings["key"].encode()).digest()
@@ -179,8 +190,7 @@ class _Screen:
         """Handle a button that changes the draft or its kind. Unknown buttons do nothing."""
         match action:
             case "kind":
-                leaves_move = self.settings["kind"] == "move" and argument != "move"
-                if leaves_move:
+                if self.settings["kind"] == "move" and argument != "move":
                     self.settings["location"] = self._visit.workplace
                 self.settings["kind"] = argument
             case "remove":
@@ -214,13 +224,16 @@ class _Screen:
                 return await visit.booked(earlier, self.address())
         if any(self.draft.check(line).problem for line in self.draft.lines):
             raise FormError(_("Not booked: correct or remove the marked lines."))
-        lines = self.draft.totals()
         header.check_answered(visit, visit.form.get("location"))
         time = header.time(visit) or queued.made_at(visit)
+        if sale := self._order_sale():
+            await sale.look_up(None)
         if self.settings["kind"] == "delivery":
             booked = await self._delivery().book(self.settings["key"], time)
+        elif sale and (sale.parts or sale.is_answered):
+            booked = await sale.book(self.settings["key"], time)
         else:
-            booked = await self._submission(lines).book(time)
+            booked = await self._submission(self.draft.totals()).book(time)
         return await booked.show(visit, self.address(), undated=queued.is_undated(visit))
 
     def _submission(self, lines: Mapping[str, int]) -> Submission:
@@ -312,7 +325,7 @@ class _Screen:
         if TRANSIT in booking.locations and not (booking.is_dispatch or booking.is_delivery):
             return  # Nor can it close a shipment.
         counted = set(booking.counted_since)
-        moved = booking.moved_in or {entry.sku: abs(entry.delta) for entry in entries}
+        moved = booking.moved_in or {line.sku: abs(line.quantity) for line in booking.lines}
         amounts = {sku: units for sku, units in moved.items() if sku not in counted}
         if len(amounts) > LINES_MAX:
             raise FormError(_("This booking has too many lines to edit. Upload a file instead."))
@@ -357,10 +370,8 @@ class _Screen:
         if settings["location"] not in allowed:
             refused_location = settings["location"]
             settings["location"] = allowed[0] if len(allowed) == 1 else ""
-        if settings["kind"] != "move" and settings["location"] not in (
-            "",
-            visit.booking_location(),
-        ):
+        is_elsewhere = settings["location"] not in ("", visit.booking_location())
+        if settings["kind"] != "move" and is_elsewhere:
             visit.work_at(settings["location"])
         # Without JavaScript, only the address can bring the lines back from another page.
         back = self.address(**settings, **self.draft.fields())
@@ -370,9 +381,14 @@ class _Screen:
         if settings["kind"] == "delivery" or not self.draft.lines:
             # An empty list of another kind may become a delivery during an outage.
             await delivery.look_up_if_possible()
+        sale = self._order_sale()
+        if sale and visit.stock.is_current:
+            with suppress(DistinvError):
+                await sale.look_up(READ_TIMEOUT_S)
         return visit.render(
             "goods/scan",
             status,
+            sale=sale,
             delivery=delivery,
             destinations=visit.all_locations() if self._can_dispatch else allowed,
             can_dispatch=self._can_dispatch,
@@ -385,7 +401,7 @@ class _Screen:
             lines=[self.draft.check(line) for line in self.draft.lines],
             totals=totals,
             needed=in_parts(copy, totals),
-            supply=self._supply,
+            supply=partial(self._supply, sale),
             code_in=partial(code_in, visit),
             has_discontinued=lambda skus: any(visit.item(sku).discontinued for sku in skus),
             choices=self._choices(),
@@ -396,11 +412,13 @@ class _Screen:
             **values,
         )
 
-    def _supply(self, sku: str) -> int:
+    def _supply(self, sale: OrderSale | None, sku: str) -> int:
         """Return the units that the booking can take. Goods that go off sale ignore backorders."""
         if components := self._visit.item(sku).components:
-            return whole_kits(tuple(components.items()), self._supply)
+            return whole_kits(tuple(components.items()), partial(self._supply, sale))
         level = self._visit.stock.copy.level(sku, self.settings["location"])
+        if sale and sale.open_here[sku]:
+            return min(level.on_hand, sale.open_here[sku] + max(0, level.available))
         free = level.on_hand - level.reserved - level.committed
         kind, destination = self.settings["kind"], self.settings["destination"]
         is_move_on_sale = kind == "move" and self._visit.stock.copy.is_sellable(destination)

@@ -19,6 +19,7 @@ function linesOf(form) {
   );
 }
 
+const purposeOf = (list) => ["kind", "against", "arrival"].map((name) => new URLSearchParams(list.fields).get(name)).join();
 const hasSentLines = (list) => /(^|&)quantity\./.test(list.fields);
 const hasLines = (list) => hasSentLines(list) || list.steps.some((step) => step.code);
 
@@ -59,11 +60,13 @@ class ScanScreen {
   start() {
     this.listen();
     this.listenToUnsentRows();
-    const [stored] = this.backup.resume([readStored(this.storageKey)].filter(Boolean));
+    let [stored] = this.backup.resume([readStored(this.storageKey)].filter(Boolean));
     const givenCodes = [...this.form.querySelectorAll("#draft-lines [data-key=code]")];
     // The form has lines if the address carries a draft, for browsers without JavaScript. Otherwise
     // they are from a scan that the browser submitted before this script had loaded.
     const isFromAddress = /[?&]key=/.test(location.search);
+    // The links "Receive the goods" and "Send goods" choose the settings.
+    if (!isFromAddress && /[?&](against|start)=/.test(location.search)) stored = this.followLink(stored);
     if (givenCodes.length) showAddress(this.url);
     if (stored) {
       // A list stays at the location for which it was scanned. An empty one follows a new choice.
@@ -71,17 +74,28 @@ class ScanScreen {
       if (!hasLines(stored) && chosen !== (stored.chosen ?? "")) {
         stored.fields = withFields(stored.fields, { location: this.form.elements.location.value });
       }
-      // The links "Receive" and "Send goods" choose the settings, unless another list is under way.
-      const isPrepared = this.form.elements.against.value || /[?&]start=/.test(location.search);
-      if (!hasLines(stored) && isPrepared) {
-        stored.fields = withFields(stored.fields, this.settings());
-      }
       this.restore(stored);
       if (!isFromAddress) this.draft.steps.push(...givenCodes.map((field) => ({ code: field.value })));
     }
     this.send();
     this.exchangeWithOtherTabs();
     setInterval(() => this.exchangeWithOtherTabs(), RETRY_MS);
+  }
+
+  // Returns the stored list if it has the link's purpose. Otherwise, that list is set aside.
+  followLink(stored) {
+    this.isInUse = true;
+    // A reload or another language must not follow the link again.
+    document.body.dataset.url = this.url;
+    showAddress(this.url);
+    for (const link of document.querySelectorAll("a[lang]")) link.href = withParameter(this.url, "lang", link.lang);
+    if (!stored || !hasLines(stored)) return null;
+    const prepared = this.draft;
+    if (purposeOf(stored) === purposeOf(prepared)) return stored;
+    this.open(stored);
+    this.setAside();
+    this.open(prepared);
+    return null;
   }
 
   restore(stored) {
@@ -334,12 +348,14 @@ class ScanScreen {
     byId("workplace-changed").querySelector("b").textContent = workplace;
   }
 
+  setAside() {
+    queue.add({ ...this.toEntry(), status: "held", madeAt: this.draft.madeAt ?? null, problem: this.form.dataset.setAside });
+  }
+
   // Makes a held booking the draft, to be booked with the time `madeAt` if that is still usable. A
   // draft that has lines is held in its place.
   reopen(entry, madeAt) {
-    if (hasLines(this.draft)) {
-      queue.add({ ...this.toEntry(), status: "held", madeAt: this.draft.madeAt ?? null });
-    }
+    if (hasLines(this.draft)) this.setAside();
     const isUsable = typeof madeAt === "number" && clock.now() - madeAt < Number(this.form.dataset.ageMax);
     const fields = withFields(entry.fields, entry.fixed);
     this.open({ ...entry, fields, madeAt: isUsable ? madeAt : undefined });
@@ -545,7 +561,7 @@ class ScanScreen {
   }
 
   clearLines() {
-    const parts = "#draft-lines li, #collected details, #counted-question, #differences, #shipment, #finish-draft span";
+    const parts = "#draft-lines li, #collected details, #counted-question, #open-order, #differences, #shipment, #finish-draft span";
     for (const part of this.form.querySelectorAll(parts)) part.remove();
   }
 
