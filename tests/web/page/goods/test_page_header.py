@@ -121,8 +121,11 @@ def kinds_of(form):
 
 
 def reference_for(form):
-    """An import would ask about a delivery whose number has already been entered by hand."""
-    return "R-2" if form.id == "upload" else "R-1"
+    """An import would ask about a delivery whose number has already been entered by hand.
+
+    Scan would ask about a sale under the number of the open order R-1.
+    """
+    return {"upload": "R-2", "draft": "R-3"}.get(form.id, "R-1")
 
 
 async def enter(tab, form, kind, quantity, time):
