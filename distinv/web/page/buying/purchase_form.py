@@ -1,7 +1,7 @@
 """The form that creates or changes a purchase order. It keeps its whole state in its fields."""
 
 import re
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from datetime import date
 from functools import partial
 
@@ -23,12 +23,13 @@ from distinv.web.page.buying.incoming import RECORD, is_outdated, read_record
 from distinv.web.page.frame.language import FormError
 from distinv.web.page.frame.visit import READ_TIMEOUT_S, PageRoute, Visit, new_key
 from distinv.web.page.goods import header
+from distinv.web.page.stock.item_supplier import suppliers_by_sku
 from distinv.web.problems import RequestError
 
 _PATH = "/ui/incoming/order"
 _LINE_FIELD = "order:"
 """The start of the name of a quantity's field, which ends with the SKU."""
-_FIELDS_MAX = LIMITS.lines_per_command + 20
+FIELDS_MAX = LIMITS.lines_per_command + 20
 _PREFIX = "PO-"
 _NUMBER = re.compile("[0-9]{1,15}")
 _NUMBERS_TRIED = 100
@@ -57,11 +58,9 @@ class _Form:
 
 
 def routes() -> list[PageRoute]:
-    post = partial(PageRoute, "POST", section="incoming", fields_max=_FIELDS_MAX)
     return [
         PageRoute("GET", _PATH, _open, "incoming"),
-        post(_PATH, _submit),
-        post("/ui/incoming/draft", _draft, is_repeatable=True),
+        PageRoute("POST", _PATH, _submit, "incoming", fields_max=FIELDS_MAX),
     ]
 
 
@@ -79,11 +78,16 @@ async def _open(visit: Visit) -> Response:
     return await _show(visit, form)
 
 
-async def _draft(visit: Visit) -> Response:
+async def show_draft(visit: Visit, further_lines: Mapping[str, str]) -> Response:
     """Show the form with the quantities from Reordering. This books nothing."""
+    _ = visit.language
     form = _submitted(visit, await _order_to_edit(visit))
     form.location = form.location or visit.booking_location()
-    form.lines = {sku: text for sku, text in form.lines.items() if text.strip("0.,")}
+    lines = {**form.lines, **further_lines}
+    form.lines = {sku: text for sku, text in lines.items() if text.strip("0.,")}
+    if len(form.lines) > LIMITS.lines_per_command:
+        problem = _("These are too many items for one order. Go back, and search for some of them.")
+        raise RequestError(400, "invalid_request", problem)
     return await _show(visit, form)
 
 
@@ -109,7 +113,8 @@ async def _show(visit: Visit, form: _Form) -> Response:
     if form.order is None and not form.number:
         form.number = str(await _next_number(visit))
     received = {line.sku: line.received for line in form.order.lines} if form.order else {}
-    return visit.render("buying/purchase_form", form=form, received=received)
+    suppliers = await suppliers_by_sku(visit)
+    return visit.render("buying/purchase_form", form=form, received=received, suppliers=suppliers)
 
 
 async def _order_to_edit(visit: Visit) -> Incoming | None:

@@ -8,15 +8,13 @@ from typing import Any, NamedTuple
 from starlette.responses import Response
 
 from distinv import calls
-from distinv.api.stock_copy import StockCopy
-from distinv.api.values import reorder_of
 from distinv.errors import DistinvError
-from distinv.inventory.protocol.incoming import ALL_LOCATIONS, ReorderRow
+from distinv.inventory.protocol.incoming import ALL_LOCATIONS
 from distinv.model import Item, Reorder
 from distinv.web.page.frame.language import FormError
 from distinv.web.page.frame.typed_quantities import typed_quantity
 from distinv.web.page.frame.visit import READ_TIMEOUT_S, PageRoute, Visit
-from distinv.web.page.stock.item_supplier import named_supplier, with_supplier
+from distinv.web.page.stock.item_supplier import named_supplier, suppliers_by_sku, with_supplier
 
 _LOCATIONS_MAX = 10
 """A shop with more locations edits them one at a time, because each takes a query."""
@@ -38,50 +36,24 @@ def routes() -> list[PageRoute]:
     ]
 
 
-async def _stored_rule(visit: Visit, sku: str, location: str) -> Reorder | None:
-    """Return an item's rule for a location, or for `ALL_LOCATIONS`, with its suggestion."""
-    page = await visit.client.list_reorders(sku, location or None, limit=1, timeout=READ_TIMEOUT_S)
-    return next((rule for rule in page if rule.sku == sku), None)
-
-
-class ItemRules:
-    """The rules of whole items. Each takes a query, so they are kept until a rule changes."""
-
-    def __init__(self) -> None:
-        self._stored: dict[str, Reorder | None] = {}
-        self._version: tuple[StockCopy, int] | None = None
-
-    async def of(self, visit: Visit, item: Item, projected: int) -> Reorder:
-        """Return the rule of an item with a reorder point, and its suggestion for `projected`."""
-        copy = visit.stock.copy
-        point = copy.reorder_points[item.sku]
-        if self._version != (copy, copy.ruled_at):
-            self._version = copy, copy.ruled_at
-            self._stored = {}
-        stored = self._stored  # Another visit may replace it during the query.
-        if item.sku not in stored:
-            stored[item.sku] = await _stored_rule(visit, item.sku, ALL_LOCATIONS)
-        rule = stored[item.sku]
-        up_to, multiple = (rule.up_to, rule.multiple) if rule else (None, 1)
-        row = ReorderRow(
-            item.sku, point, up_to, multiple, projected, 0, can_be_ordered=not item.discontinued
-        )
-        return reorder_of(row, None)
-
-
 async def _show(visit: Visit) -> Response:
     visit.stop_if_unchanged()
     item = await _item(visit)
-    stored = {name: await _stored_rule(visit, item.sku, name) for name in _locations(visit)}
+    stored = {}
     fields = {"supplier": named_supplier(item)}
-    for location, rule in stored.items():
-        for name, text in _texts_of(visit, item, rule)._asdict().items():
+    for location in _locations(visit):
+        page = await visit.client.list_reorders(
+            item.sku, location or None, limit=1, timeout=READ_TIMEOUT_S
+        )
+        stored[location] = next((rule for rule in page if rule.sku == item.sku), None)
+        for name, text in _texts_of(visit, item, stored[location])._asdict().items():
             fields[f"{name}:{location}"] = text
     fields |= {f"was_{name}": text for name, text in fields.items()}
     return visit.render(
         "buying/reorder_rules",
         item=item,
         stored=stored,
+        suppliers=await suppliers_by_sku(visit),
         fields=visit.form or fields,
         has_many_locations=len(visit.locations()) > _LOCATIONS_MAX,
     )

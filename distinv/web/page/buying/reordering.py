@@ -14,23 +14,18 @@ from anyio.lowlevel import checkpoint
 from attrs import evolve
 from starlette.responses import Response
 
-from distinv.api import query_builders
 from distinv.api.backend import backend_of
-from distinv.api.many_lists import rows_of_each
 from distinv.api.stock_copy import StockCopy
 from distinv.client.client import InventoryClient
 from distinv.client.live import LiveStock
 from distinv.config import SECOND
-from distinv.errors import (
-    DistinvError,
-    InvalidRequest,
-    Unavailable,
-    UnknownLocation,
-)
+from distinv.errors import DistinvError, InvalidRequest, Unavailable, UnknownLocation
 from distinv.files.booking.history.backorders import waiting_orders
+from distinv.inventory.protocol import incoming as stored
 from distinv.model import MAIN, TRANSIT, Item, Reorder, datetime_of
 from distinv.web.access import LOGGER
 from distinv.web.downloads import while_connected
+from distinv.web.page.buying.purchase_form import FIELDS_MAX, show_draft
 from distinv.web.page.buying.recent_sales import (
     DAY_US,
     DAYS,
@@ -41,12 +36,11 @@ from distinv.web.page.buying.recent_sales import (
     TooManyLines,
     count_recent_commands,
 )
-from distinv.web.page.buying.reorder_rules import ItemRules
-from distinv.web.page.buying.suppliers import Suppliers
 from distinv.web.page.frame.cluster_clock import ClusterClock
 from distinv.web.page.frame.listing import ROWS, FilteredRows, Row, cooperatively, page_number
 from distinv.web.page.frame.visit import PageRoute, Visit
-from distinv.web.page.stock.overview import OverviewRow, stock_of
+from distinv.web.page.stock.item_supplier import suppliers_by_sku
+from distinv.web.page.stock.overview import OverviewRow, location_rules, stock_of, stored_rules
 
 _REUSE_US = 300 * SECOND
 _QUIET_START_S = 2
@@ -61,7 +55,7 @@ _IDLE_DAYS_MAX = 2 * DAYS
 """Older sales say little about today, and would need much more of the history."""
 _SEARCH_CHARS_MAX = 100
 _ROWS_OF_ONE_SUPPLIER = 200
-"""One supplier's list is longer than a usual page, so that it can become one order."""
+"""One supplier's list is longer than a usual page, so that all of an order can be typed."""
 _NOTHING = Decimal(0)
 _LOW_DAYS = Decimal(DAYS)
 """An item at its reorder point comes before all items that last longer than this."""
@@ -77,6 +71,7 @@ class ReorderRow(NamedTuple):
     unsellable: dict[str, int]
     period: Decimal
     """The days on which the item was in stock or sold."""
+    exact_period: Fraction
     sent: Decimal
     """The amount that a depot has sent to other locations."""
     unshipped: int
@@ -135,11 +130,13 @@ class ReorderingView:
         """The cluster of `_latest`. A restore changes it, and reuses seqs."""
         self._reading_ahead: anyio.CancelScope | None = None
         self._has_too_many_lines = False
-        self._suppliers = Suppliers()
-        self._item_rules = ItemRules()
 
     def routes(self) -> list[PageRoute]:
-        return [PageRoute("GET", "/ui/reorder", self._show, "stock")]
+        post = partial(PageRoute, "POST", fields_max=FIELDS_MAX, is_repeatable=True)
+        return [
+            PageRoute("GET", "/ui/reorder", self._show, "stock"),
+            post("/ui/incoming/draft", self._order, "incoming"),
+        ]
 
     async def read_ahead(self, client: InventoryClient, stock: LiveStock) -> None:
         """Read the history now and then, so that a visit finds little left. Runs until cancelled.
@@ -196,24 +193,20 @@ class ReorderingView:
         location = visit.location
         demand = await _demand(visit, sales)
         ranked = await _ranked(copy, sales, location, _search_text(visit), demand)
-        suppliers = self._suppliers
-        await suppliers.update(visit)
-        # A link cannot have an empty parameter, so the name follows a prefix.
-        chosen = visit.query.get("supplier", "")
-        if chosen:
-            ranked = [each for each in ranked if f":{suppliers.of(each.item)}" == chosen]
-        rows_per_page = _ROWS_OF_ONE_SUPPLIER if chosen else ROWS
+        suppliers = await suppliers_by_sku(visit)
+        ranked = [each for each in ranked if _is_chosen(visit, suppliers.get(each.item.sku, ""))]
+        rows_per_page = _ROWS_OF_ONE_SUPPLIER if visit.query.get("supplier") else ROWS
         page, pages = page_number(visit, len(ranked), rows_per_page)
         shown = ranked[(page - 1) * rows_per_page : page * rows_per_page]
         groups: dict[str, list[tuple[ReorderRow, Suggestion]]] = {}
-        for supply, row in zip(shown, await _rows(copy, shown, location), strict=True):
-            suggestion = await self._suggestion(visit, supply, demand.rules)
-            groups.setdefault(suppliers.of(supply.item), []).append((row, suggestion))
+        for row in await _rows(copy, shown, location):
+            suggestion = await _suggestion(visit, row, demand.rules)
+            groups.setdefault(suppliers.get(row.stock.item.sku, ""), []).append((row, suggestion))
         return visit.render(
             "buying/reorder",
             groups=groups,
             low_locations=demand.low_locations,
-            group_sizes=Counter(suppliers.of(supply.item) for supply in ranked),
+            group_sizes=Counter(suppliers.get(supply.item.sku, "") for supply in ranked),
             may_order=visit.may("receive", [location] if location else ())
             and not visit.is_partitioned,
             text=_search_text(visit),
@@ -227,40 +220,53 @@ class ReorderingView:
             ended_at=datetime_of(sales.until_us),
         )
 
-    async def _suggestion(
-        self, visit: Visit, supply: _Supply, rules: Mapping[str, Reorder]
-    ) -> Suggestion:
-        """Return the units that the item's rule asks for, or else those that last `DAYS`."""
-        copy = visit.stock.copy
-        item = supply.item
-        if rule := rules.get(item.sku):
-            return Suggestion(rule.suggested, rule)
-        is_whole = _shows_whole_items(visit)
-        projected = _projected(copy, item.sku, "" if is_whole else visit.location)
-        if is_whole and item.sku in copy.reorder_points:
-            rule = await self._item_rules.of(visit, item, projected)
-            return Suggestion(rule.suggested, rule)
-        units_per_day = Fraction(supply.sold + supply.sent) * 10**item.scale / supply.period
-        return Suggestion(max(0, ceil(DAYS * units_per_day) - projected), None)
-
-    async def table(self, visit: Visit) -> FilteredRows:
-        _ = visit.language
+    async def _all_pages(self, visit: Visit) -> list[tuple[ReorderRow, str, int]]:
+        """Return each row that matches the filters, with its supplier and the units to order."""
         sales = await self._until_last_sale(visit, await self._sales(visit))
         text = _search_text(visit)
         demand = await _demand(visit, sales)
-        found = await supplies(visit.stock.copy, sales, visit.location, text, demand)
-        has_incoming = any(row.stock.incoming for row in found)
+        suppliers = await suppliers_by_sku(visit)
+        found = []
+        for row in await supplies(visit.stock.copy, sales, visit.location, text, demand):
+            supplier = suppliers.get(row.stock.item.sku, "")
+            if _is_chosen(visit, supplier):
+                await checkpoint()
+                units, _rule = await _suggestion(visit, row, demand.rules)
+                found.append((row, supplier, 0 if row.stock.item.discontinued else units))
+        return found
+
+    async def _order(self, visit: Visit) -> Response:
+        """Draft an order of the typed quantities, and of those suggested on the other pages."""
+        further_lines = {}
+        if "has_other_pages" in visit.form:
+            for row, _supplier, units in await self._all_pages(visit):
+                item = row.stock.item
+                if f"shown:{item.sku}" not in visit.form:
+                    further_lines[item.sku] = visit.language.entry(units, item)
+        return await show_draft(visit, further_lines)
+
+    async def table(self, visit: Visit) -> FilteredRows:
+        _ = visit.language
+        found = await self._all_pages(visit)
+        has_incoming = any(row.stock.incoming for row, _supplier, _units in found)
 
         def rows() -> Iterator[Row]:
-            for days, stock, sold, unsellable, period, *_details in found:
+            for (days, stock, sold, unsellable, period, *_details), supplier, to_order in found:
                 item = stock.item
                 units = [stock.available, sum(unsellable.values()), stock.waiting, stock.oversold]
                 if has_incoming:
                     units.append(stock.incoming)
-                labels = item.sku, item.name, item.unit, visit.location
-                yield *labels, days, sold, period, *map(item.from_units, units)
+                labels = item.sku, item.name, item.unit, visit.location, supplier
+                yield (
+                    *labels,
+                    item.from_units(to_order),
+                    days,
+                    sold,
+                    period,
+                    *map(item.from_units, units),
+                )
 
-        headings = [_("SKU"), _("Name"), _("Unit"), _("Location")]
+        headings = [_("SKU"), _("Name"), _("Unit"), _("Location"), _("Supplier"), _("To order")]
         headings += [_("Days of supply"), _("Sold"), _("Days of sales")]
         headings += [_("Available") if visit.location else _("Available at all locations")]
         headings += [_("Not sellable"), _("Awaiting shipment"), _("Sold, but not in the books")]
@@ -328,15 +334,31 @@ async def _demand(visit: Visit, sales: RecentSales) -> _Demand:
 
 async def _low_locations(visit: Visit) -> dict[str, list[str]]:
     found: dict[str, list[str]] = {}
-    if visit.location or visit.is_partitioned or not visit.has_several_locations():
+    if visit.location or not visit.has_several_locations():
         return found
-    names = visit.all_locations()
-    listings = [partial(query_builders.list_reorders, "", name) for name in names]
-    with suppress(UnknownLocation):
-        async for index, rule in rows_of_each(backend_of(visit.client), listings):
-            if rule.suggested:
-                found.setdefault(rule.sku, []).append(names[index])
+    for rule in await location_rules(visit):
+        level = visit.stock.copy.level(rule.sku, rule.location or "")
+        if _suggested(rule, level.projected):
+            found.setdefault(rule.sku, []).append(level.location)
     return found
+
+
+async def _suggestion(visit: Visit, row: ReorderRow, rules: Mapping[str, Reorder]) -> Suggestion:
+    """Return the units that the item's rule asks for, or else those that last `DAYS`."""
+    item = row.stock.item
+    if rule := rules.get(item.sku):
+        return Suggestion(rule.suggested, rule)
+    is_whole = _shows_whole_items(visit)
+    projected = _projected(visit.stock.copy, item.sku, "" if is_whole else visit.location)
+    if is_whole and (rule := (await stored_rules(visit, stored.ALL_LOCATIONS)).get(item.sku)):
+        return Suggestion(_suggested(rule, projected), rule)
+    units_per_day = Fraction(row.sold + row.sent) * 10**item.scale / row.exact_period
+    return Suggestion(max(0, ceil(DAYS * units_per_day) - projected), None)
+
+
+def _suggested(rule: Reorder, projected: int) -> int:
+    terms = rule.reorder_point, rule.up_to, rule.multiple
+    return stored.ReorderRow(rule.sku, *terms, projected, incoming=0).suggested
 
 
 def _shows_whole_items(visit: Visit) -> bool:
@@ -364,6 +386,11 @@ async def _unshipped(visit: Visit) -> Counter[str]:
             if visit.location in ("", location):
                 units[sku] += quantity
     return units
+
+
+def _is_chosen(visit: Visit, supplier: str) -> bool:
+    # A link cannot have an empty parameter, so the name follows a prefix.
+    return visit.query.get("supplier", "").casefold() in ("", f":{supplier.casefold()}")
 
 
 def _search_text(visit: Visit) -> str:
@@ -396,6 +423,7 @@ async def _rows(copy: StockCopy, ranked: list[_Supply], location: str) -> list[R
             sold=supply.sold,
             unsellable=_unsellable_units(copy, supply.item.sku, closed),
             period=_in_tenths(supply.period),
+            exact_period=supply.period,
             sent=supply.sent,
             unshipped=supply.unshipped,
         )

@@ -27,7 +27,10 @@ def choose(visit: Visit) -> None:
     in_form = visit.form.get("location")
     if is_move or visit.route.section in ("files", "incoming"):
         in_form = None  # A move, a file or a purchase order can name another branch.
-    if in_form and in_form != visit.booking_location():
+    proposed = visit.booking_location()
+    if visit.route.path == "/ui/article":  # An item's forms book at the location that is shown.
+        proposed = visit.location or proposed
+    if in_form and in_form != proposed:
         visit.work_at(in_form)
     elif not is_in_address and (is_move or _is_arriving(visit)):
         visit.work_at(usual(visit))

@@ -11,4 +11,4 @@ def item_or_substitute(stock: LiveStock, sku: str) -> Item:
 def name_of(stock: LiveStock, sku: str) -> str:
     """Return an item's name with its SKU, because variants often share a name."""
     name = item_or_substitute(stock, sku).name
-    return f"{name} ({sku})" if name else sku
+    return f"{name} ({sku})" if name and name != sku else sku

@@ -5,6 +5,7 @@ has changed, and asks first if someone else has changed the same field. A form t
 finds nothing left to change.
 """
 
+import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Any, TypeAlias
@@ -13,12 +14,7 @@ from attrs import evolve
 from starlette.responses import Response
 
 from distinv import calls
-from distinv.errors import (
-    DistinvError,
-    ItemNotEmpty,
-    StaleVersion,
-    UnknownItem,
-)
+from distinv.errors import DistinvError, ItemNotEmpty, StaleVersion, UnknownItem
 from distinv.inventory.protocol.barcodes import BARCODE_ATTRIBUTES, BARCODES_MAX, normal_form
 from distinv.inventory.protocol.reasons import CORRECTION
 from distinv.inventory.protocol.rules import LIMITS
@@ -28,7 +24,7 @@ from distinv.web.page.frame.typed_quantities import typed_quantity
 from distinv.web.page.frame.visit import READ_TIMEOUT_S, PageRoute, Visit
 from distinv.web.page.goods.kits import kits_with
 from distinv.web.page.stock import deleting, part_fields
-from distinv.web.page.stock.item_supplier import named_supplier, with_supplier
+from distinv.web.page.stock.item_supplier import named_supplier, suppliers_by_sku, with_supplier
 
 Fields: TypeAlias = Mapping[str, str]
 """The values of an item as text, by the name of the form's field."""
@@ -85,14 +81,14 @@ def routes() -> list[PageRoute]:
 async def _new(visit: Visit) -> Response:
     visit.stop_if_unchanged()
     blank = _fields_of(visit, Item(""), None)
-    return _render(visit, None, blank, blank)
+    return await _render(visit, None, blank, blank)
 
 
 async def _edit(visit: Visit) -> Response:
     visit.stop_if_unchanged()
     item, point = await _read(visit, visit.query.get("sku", ""))
     fields = _fields_of(visit, item, point)
-    return _render(visit, item, fields, fields)
+    return await _render(visit, item, fields, fields)
 
 
 async def _save(visit: Visit) -> Response:
@@ -107,6 +103,8 @@ async def _save(visit: Visit) -> Response:
     may_correct = "correction" in visit.form
     try:
         _check_decimals(visit, sku, before, entered)
+        if may_correct:
+            corrected = part_fields.changed(visit, before["parts"], entered["parts"])
         if is_new:
             seq = await _create(visit, sku, entered)
         else:
@@ -134,6 +132,8 @@ async def _save(visit: Visit) -> Response:
         visit.fail(error)
     else:
         await visit.catch_up(seq)
+        if may_correct and corrected:
+            return visit.redirect("/ui/article", sku=sku, saved=1, recount="\n".join(corrected))
         code = visit.query.get("barcode", "")
         if code and not visit.stock.copy.scanned(code):  # The code may be that of a pack.
             return visit.redirect("/ui/barcode", code=code, sku=sku, back=visit.back())
@@ -141,10 +141,10 @@ async def _save(visit: Visit) -> Response:
             return visit.redirect(visit.back())
         return visit.redirect("/ui/article", sku=sku, saved=1)
     item = None if is_new else visit.stock.get_item(sku)
-    return _render(visit, item, entered, before, shared, proposed_for, may_correct)
+    return await _render(visit, item, entered, before, shared, proposed_for, may_correct)
 
 
-def _render(
+async def _render(
     visit: Visit,
     item: Item | None,
     fields: Fields,
@@ -165,6 +165,7 @@ def _render(
         may_correct=may_correct,
         proposed_scales=_PROPOSED_SCALES,
         limits=LIMITS,
+        suppliers=await suppliers_by_sku(visit),
         part_rows=part_fields.shown_rows(fields["parts"]),
         part_rows_max=part_fields.ROWS_MAX,
         is_part=bool(item and kits_with(visit.stock.copy, item.sku)),
@@ -288,7 +289,10 @@ def _fields_of(visit: Visit, item: Item, point: int | None) -> Fields:
 def _submitted(visit: Visit, prefix: str) -> Fields:
     """Return the entered values, or with the prefix "was_", those that the form opened with."""
     fields = {name: _line(visit.form.get(prefix + name, "")) for name in _SINGLE_VALUES}
-    codes = visit.form.get(f"{prefix}barcodes", "").replace("\t", "\n").split("\n")
+    stored = visit.form.get("was_barcodes", "").splitlines()
+    codes: list[str] = []
+    for line in map(_line, visit.form.get(f"{prefix}barcodes", "").split("\n")):
+        codes += [line] if line in stored else re.split("[,;\t]", line)
     fields["unit"] = fields["unit"] or "each"
     return fields | {"barcodes": "\n".join(filter(None, map(_line, codes)))}
 

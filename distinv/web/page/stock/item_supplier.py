@@ -1,7 +1,43 @@
-"""The supplier that an item names in its attributes."""
+"""An item's supplier: its attribute `supplier`, or else the supplier of its latest order."""
 
+from operator import attrgetter
+from weakref import WeakKeyDictionary
+
+from distinv.api import paging, query_builders
+from distinv.api.backend import backend_of
+from distinv.api.stock_copy import StockCopy
 from distinv.files.booking.stock.item_details import SUPPLIER
 from distinv.model import AttributeValue, Item
+from distinv.web.page.frame.visit import Visit
+
+_ORDERED_FROM: WeakKeyDictionary[StockCopy, tuple[int, dict[str, str]]] = WeakKeyDictionary()
+"""The last result of `_latest_suppliers`, and the `ordered_at` for which it holds."""
+
+
+async def suppliers_by_sku(visit: Visit) -> dict[str, str]:
+    """Return the items' suppliers. Names that differ only in case get the same spelling."""
+    suppliers = dict(await _latest_suppliers(visit))
+    for item in visit.stock.copy.items.values():
+        if name := named_supplier(item):
+            suppliers[item.sku] = name
+    spellings = {name.casefold(): name for name in sorted(set(suppliers.values()), reverse=True)}
+    return {sku: spellings[name.casefold()] for sku, name in suppliers.items()}
+
+
+async def _latest_suppliers(visit: Visit) -> dict[str, str]:
+    """Return the supplier of each SKU's latest order that has one. An outage gives old ones."""
+    copy = visit.stock.copy
+    version = copy.ordered_at
+    known_version, known = _ORDERED_FROM.get(copy, (None, {}))
+    if version == known_version or visit.is_partitioned or not visit.stock.is_current:
+        return known
+    records = paging.rows(backend_of(visit.client), query_builders.incoming_rows)
+    latest: dict[str, str] = {}
+    for order in sorted([row async for row in records], key=attrgetter("created_seq")):
+        if supplier := order.supplier:
+            latest |= {sku: supplier for sku, line in order.lines.items() if line.expected}
+    _ORDERED_FROM[copy] = version, latest
+    return latest
 
 
 def named_supplier(item: Item) -> str:

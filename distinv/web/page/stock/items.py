@@ -20,7 +20,7 @@ from distinv.web.page.goods.kits import in_parts, kits_with
 from distinv.web.page.goods.movements import EntryWithUnit, ItemPageRow, movements_of, newest_rows
 from distinv.web.page.stock.chart import curve_of
 from distinv.web.page.stock.item_supplier import named_supplier
-from distinv.web.page.stock.overview import stock_of
+from distinv.web.page.stock.overview import location_rules, reached_rules, shortage_of, stock_of
 
 HISTORY = 200
 _ROWS = 25
@@ -47,13 +47,11 @@ async def _show(visit: Visit, delivery: Delivery | None = None) -> Response:
     levels = copy.levels(item.sku)
     here = stock_of(copy, item, visit.location)
     available = here.available if visit.location else here.available_anywhere
-    shortage = copy.shortage(item.sku, visit.location)
     kept_at = {level.location for level in levels}
     stocks = {name: stock_of(copy, item, name) for name in visit.all_locations() if name in kept_at}
     if copy.level(item.sku, TRANSIT).on_hand:
         stocks[TRANSIT] = stock_of(copy, item, TRANSIT)
     quantities = [(each.version, each.available) for each in levels]
-    reorder_point = copy.reorder_points.get(item.sku)
     part_stocks = [stock_of(copy, visit.item(sku), visit.location) for sku in item.components]
     enough_for = {
         sku: copy.can_be_made({sku: units}, visit.location)
@@ -64,9 +62,8 @@ async def _show(visit: Visit, delivery: Delivery | None = None) -> Response:
         item.version,
         quantities,
         stocks,
-        available,
-        shortage,
-        reorder_point,
+        here,
+        copy.ruled_at,
         part_stocks,
         enough_for,
         kit_stocks,
@@ -74,6 +71,7 @@ async def _show(visit: Visit, delivery: Delivery | None = None) -> Response:
     )
     if visit.location:
         levels = [copy.level(item.sku, visit.location)]
+    is_low = item.sku in await reached_rules(visit, visit.location)
     history = await _history(visit, item.sku)
     charted = _since_change_of_unit(history.movements if history else (), item)
     return visit.render(
@@ -87,10 +85,12 @@ async def _show(visit: Visit, delivery: Delivery | None = None) -> Response:
         kit_stocks=kit_stocks,
         has_many_levels=len(stocks) > _LEVELS_ABOVE_FORMS,
         available=available,
-        shortage=shortage,
-        reorder_point=reorder_point,
+        shortage=shortage_of(copy, item, visit.location) or ("low" if is_low else None),
+        reorder_point=here.reorder_point,
+        rules=[rule for rule in await location_rules(visit) if rule.sku == item.sku],
+        correction=await _correction(visit, item),
         supplier=named_supplier(item),
-        records=await _open_records(visit, item.sku) if here.incoming else [],
+        records=await _open_records(visit, item.sku, visit.location) if here.incoming else [],
         history=history,
         curve=curve_of(charted, levels, has_older=len(charted) == HISTORY) if charted else None,
     )
@@ -175,12 +175,21 @@ async def _history(visit: Visit, sku: str) -> _History | None:
     return None
 
 
-async def _open_records(visit: Visit, sku: str) -> list[tuple[Incoming, int]]:
+async def _correction(visit: Visit, kit: Item) -> tuple[list[str], list[Incoming]]:
+    """Return the parts that a kit's form has just corrected, and the records to check."""
+    parts = visit.query.get("recount", "").splitlines() if visit.number("saved") else []
+    records: dict[str, Incoming] = {}
+    for sku in {*parts, *kit.components} if parts else ():
+        records |= {record.reference: record for record, _units in await _open_records(visit, sku)}
+    return parts, [records[reference] for reference in sorted(records)]
+
+
+async def _open_records(visit: Visit, sku: str, location: str = "") -> list[tuple[Incoming, int]]:
     """Return the first records that still expect an item, each with its outstanding units."""
     if visit.stock.is_current:
         with suppress(Unavailable):
             page = await visit.client.list_incoming(
-                sku=sku, location=visit.location or None, timeout=READ_TIMEOUT_S
+                sku=sku, location=location or None, timeout=READ_TIMEOUT_S
             )
             return [(record, units) for record in page if (units := outstanding_of(record)[sku])]
         visit.version = ""  # Send no ETag, so that the next poll tries again.

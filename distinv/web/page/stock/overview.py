@@ -1,19 +1,22 @@
 """The first screen: the list of items, with filters for low stock and for a location."""
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from datetime import UTC, datetime
+from functools import partial
 from itertools import islice
 from typing import NamedTuple, get_args
+from weakref import WeakKeyDictionary
 
 from attrs import evolve
 from starlette.responses import Response
 
 from distinv.api.stock_copy import Order, Selection, StockCopy
 from distinv.errors import DistinvError
-from distinv.model import MAIN, Change, ChangeLine, Item
+from distinv.model import MAIN, Change, ChangeLine, Item, Reorder
 from distinv.web.page.frame.listing import ROWS, FilteredRows, Row, cooperatively, page_number
-from distinv.web.page.frame.visit import PageRoute, Visit
+from distinv.web.page.frame.visit import READ_TIMEOUT_S, PageRoute, Visit
 from distinv.web.page.goods.booked_rows import SIDE_EFFECTS
 from distinv.web.page.stock import backups
 
@@ -26,6 +29,8 @@ _LAG_MAX = 1_000
 _HEALTHY_ROLES = ("leader", "follower", "learner", "relay")
 _STATUS_TIMEOUT_S = 0.25
 """A status query waits for every server, so one that is down must not delay the page for long."""
+_RULES = WeakKeyDictionary[StockCopy, dict[str, tuple[int, dict[str, Reorder]]]]()
+"""Each location's result of `stored_rules`, and the `ruled_at` for which it holds."""
 
 
 class Filter(NamedTuple):
@@ -33,6 +38,7 @@ class Filter(NamedTuple):
     show: str
     location: str
     order: Order = "sku"
+    reached_rules: Mapping[str, list[Reorder]] = {}
 
     @property
     def compares_with_total(self) -> bool:
@@ -41,7 +47,15 @@ class Filter(NamedTuple):
 
     def find(self, copy: StockCopy, start: int, count: int) -> tuple[int, list[Item]]:
         """Return the number of matching items, and `count` of them from `start` on."""
-        return copy.find(self.text, _SELECTIONS[self.show], start, count, self.location, self.order)
+        find = partial(copy.find, location=self.location, order=self.order if count else "sku")
+        if self.show != "low" or not self.reached_rules:
+            return find(self.text, _SELECTIONS[self.show], start, count)
+        _total, low = find("", "reorder", 0, len(copy.items))
+        skus = {item.sku for item in low}.union(self.reached_rules)
+        # Any text, even a blank one, also finds the items that the location has run out of.
+        _total, matches = find(self.text or " ", "all", 0, len(copy.items))
+        items = [item for item in matches if item.sku in skus]
+        return len(items), items[start : start + count]
 
     def total(self, copy: StockCopy) -> int:
         total, _items = self.find(copy, 0, 0)
@@ -72,10 +86,10 @@ def routes() -> list[PageRoute]:
 async def _overview(visit: Visit) -> Response:
     elections = await _elections(visit)
     copy = visit.stock.copy
-    chosen = _filter(visit)
     backup_status = backups.status_of(visit)
     is_backup_overdue = backup_status is not None and backup_status.is_overdue(datetime.now(UTC))
     visit.stop_if_unchanged(copy.position, elections, backup_status, is_backup_overdue)
+    chosen = await _filter(visit)
     scanned = copy.scanned(chosen.text)
     # A scan into the search field opens its item, unless the text also matches other items.
     if scanned and Filter(chosen.text, "all", "").total(copy) == 1:
@@ -92,6 +106,7 @@ async def _overview(visit: Visit) -> Response:
         pages=pages,
         rows=[stock_of(copy, item, chosen.location) for item in items],
         recent=list(islice(_recent_changes(copy, chosen.location), RECENT)),
+        shortage_of=shortage_of,
         moved_lines=_moved_lines,
         states_stock=_states_stock,
         servers_are_well=_are_servers_well(visit),
@@ -170,7 +185,7 @@ async def table(visit: Visit) -> FilteredRows:
     """
     _ = visit.language
     copy = visit.stock.copy
-    chosen = _filter(visit)
+    chosen = await _filter(visit)
     _total, matches = chosen.find(copy, 0, len(copy.items))
     items = [item for item in matches if not item.components]
     is_oversold = bool(copy.short_levels)
@@ -217,12 +232,53 @@ def _locations_to_list(copy: StockCopy, item: Item, chosen: Filter) -> list[str]
     return [level.location for level in copy.levels(item.sku)] or [MAIN]
 
 
-def _filter(visit: Visit) -> Filter:
+async def _filter(visit: Visit) -> Filter:
     show = visit.query.get("show", "")
     text = visit.query.get("q", "").strip()[:_SEARCH_CHARS_MAX]
     order = _ORDERS.get(visit.query.get("sort", ""), "sku")
     location = visit.query.get("location", "")
-    return Filter(text, show if show in _SELECTIONS else "all", location, order)
+    reached = await reached_rules(visit, location)
+    return Filter(text, show if show in _SELECTIONS else "all", location, order, reached)
+
+
+async def stored_rules(visit: Visit, location: str) -> dict[str, Reorder]:
+    """Return a location's last known rules, or the whole items'. Their `projected` is outdated."""
+    version = visit.stock.copy.ruled_at
+    cache = _RULES.setdefault(visit.stock.copy, {})
+    known_version, rules = cache.get(location, (None, {}))
+    if version != known_version and (visit.stock.is_current or not location):
+        listing = visit.client.iter_reorders("", location or None, timeout=READ_TIMEOUT_S)
+        rules = {rule.sku: rule async for rule in listing}
+        cache[location] = version, rules
+    return rules
+
+
+async def location_rules(visit: Visit, location: str = "") -> list[Reorder]:
+    """Return the own rules of a location, or of each, as far as they can be read."""
+    rules: list[Reorder] = []
+    if not visit.is_partitioned:
+        with suppress(DistinvError):
+            for name in [location] if location else visit.all_locations():
+                rules += (await stored_rules(visit, name)).values()
+    return rules
+
+
+async def reached_rules(visit: Visit, location: str) -> dict[str, list[Reorder]]:
+    """Return by SKU those `location_rules` to whose point the available stock has fallen."""
+    reached: dict[str, list[Reorder]] = {}
+    for rule in await location_rules(visit, location):
+        level = visit.stock.copy.level(rule.sku, rule.location or "")
+        if level.available <= rule.reorder_point and not visit.item(rule.sku).discontinued:
+            reached.setdefault(rule.sku, []).append(rule)
+    return reached
+
+
+def shortage_of(copy: StockCopy, item: Item, location: str) -> Selection | None:
+    """Like `StockCopy.shortage`, but a kit is sold out if its parts make none."""
+    if not item.components or item.discontinued:
+        return copy.shortage(item.sku, location)
+    selling_at = location if copy.is_sellable(location) else ""
+    return None if copy.can_be_made(item.components, selling_at) else "sold-out"
 
 
 def stock_of(copy: StockCopy, item: Item, location: str) -> OverviewRow:

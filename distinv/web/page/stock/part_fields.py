@@ -68,6 +68,12 @@ def components_in(visit: Visit, text: str) -> dict[str, int]:
     return components
 
 
+def changed(visit: Visit, before: str, entered: str) -> list[str]:
+    """Return the SKUs whose units differ between two texts. Raises FormError."""
+    differences = components_in(visit, before).items() ^ components_in(visit, entered).items()
+    return sorted({sku for sku, _units in differences})
+
+
 def _text_of(rows: Iterable[PartRow]) -> str:
     """Return the rows as text, which is empty if there are none."""
     listed = list(rows)

@@ -1,6 +1,7 @@
 """The view Incoming: its list, a record's page, Close, and the form of a purchase order."""
 
 import csv
+import re
 from datetime import date, timedelta
 
 import anyio
@@ -9,7 +10,7 @@ from support.web.asgi_shop import KEY, on_hand
 from support.web.markup import cells, keys
 from support.web.tab import Tab
 
-from distinv import InventoryClient, VersionMismatch
+from distinv import InventoryClient, VersionMismatch, calls
 from distinv.credentials import make_claims, write_credential
 from distinv.files.formats.writing import as_text
 from distinv.testing import jumping_clock
@@ -87,8 +88,34 @@ async def test_incoming_shows_uncovered_backorders(shop):
 
 async def test_record_links_to_a_delivery_that_has_the_suppliers_number(shop, order):
     delivery = await shop.client.receive({"MUG": 4}, against="PO-7", reference="DN-1")
-    (link,) = (await opened(shop, ORDER)).links("Last delivery")
+    (link,) = (await opened(shop, ORDER)).links("Delivery")
     assert f"seq={delivery.seq}" in link
+
+
+async def test_record_lists_deliveries_among_sales_reversals_and_other_orders(shop, order):
+    await shop.client.put_location("york")
+    await shop.client.expect({"MUG": 9}, reference="PO-70")
+    both = [
+        calls.receive({"MUG": 2}, against="PO-70", reference="DN-0"),
+        calls.receive({"MUG": 4}, against="PO-7", reference="DN-1"),
+    ]
+    await shop.client.execute(both)
+    await shop.client.purchase({"MUG": 1})
+    mistake = await shop.client.receive({"MUG": 3}, against="PO-7", reference="DN-2")
+    await shop.client.reverse(mistake.seq)
+    await shop.client.receive({"FLOUR": 500}, against="PO-7", reference="DN-3", location="york")
+    await shop.client.close_incoming("PO-7")
+    text = (await opened(shop, ORDER)).text
+    found = re.findall(r"(Delivery DN-.|Undone).*? (\S+(?:.kg)?) ×", text)
+    labels = ["Delivery DN-1", "Delivery DN-2", "Undone", "Delivery DN-3"]
+    assert [label for label, _quantity in found] == labels
+    assert [quantity.split()[0] for _label, quantity in found] == ["4", "3", "−3", "0.5"]
+
+
+async def test_sale_does_not_render_a_record_again(shop, order):
+    version = (await shop.get(ORDER)).headers["etag"]
+    await shop.stock.wait((await shop.client.purchase({"MUG": 1})).seq)
+    assert (await shop.get(ORDER, if_none_match=version)).status == 304
 
 
 async def test_record_and_its_download_use_the_units_of_the_items(shop, order):

@@ -3,7 +3,6 @@
 import re
 from datetime import timedelta
 from types import SimpleNamespace
-from unittest.mock import AsyncMock
 
 import pytest
 from support.inventory.past_stock import PastStockStore
@@ -12,14 +11,14 @@ from support.web.forms import forms_in
 from support.web.markup import cells, keys
 from support.web.tab import Tab
 
-from distinv import PartitionedClient
+from distinv import InventoryClient, PartitionedClient
 from distinv.api import query_builders
 from distinv.api.backend import backend_of
 from distinv.api.stock_copy import StockCopy
 from distinv.errors import AnswerNeeded
 from distinv.model import MAIN, Location
 from distinv.testing import MemoryCluster, jumping_clock
-from distinv.web.page.buying import reorder_rules, reordering
+from distinv.web.page.buying import reordering
 from distinv.web.page.buying.recent_sales import SalesReader
 from distinv.wire.versions import NEWEST_PROTOCOL
 
@@ -141,14 +140,20 @@ async def test_partition_has_suggestions_but_no_orders():
 
 
 async def test_later_visit_reads_no_rule_again_until_one_changes(shop, monkeypatch):
-    read = AsyncMock(wraps=reorder_rules._stored_rule)
-    monkeypatch.setattr(reorder_rules, "_stored_rule", read)
+    locations = []
+    iter_reorders = InventoryClient.iter_reorders
+
+    def read(client, prefix, location, **options):
+        locations.append(location)
+        return iter_reorders(client, prefix, location, **options)
+
+    monkeypatch.setattr(InventoryClient, "iter_reorders", read)
     await shop.client.set_reorder_point("MUG", 5, up_to=20)
     await shop.client.purchase({"MUG": 1})
     assert await orders(shop) == {"": {"MUG": "16"}}
     await shop.client.purchase({"MUG": 1})
     assert await orders(shop) == {"": {"MUG": "17"}}
-    assert read.call_count == 1
+    assert locations.count(None) == 1
     await shop.client.set_reorder_point("MUG", 5, multiple=6)
     assert await orders(shop) == {"": {"MUG": "18"}}
 
