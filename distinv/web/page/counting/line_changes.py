@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 from zlib import crc32
 
 from distinv import calls
-from distinv.api.history.line_parts import AGAIN, SCAN, TOTAL, Part
+from distinv.api.history.line_parts import AGAIN, CORRECTED, SCAN, TOTAL, Part
 from distinv.api.history.stocktake_copies import StocktakeCopy
 from distinv.errors import Rejected, TooManyLines
 from distinv.inventory.protocol.rejections import Reason, reason_of
@@ -223,7 +223,7 @@ async def take_back(visit: Visit, number: int, sku: str, action: str) -> int:
         is_removed = counted == 1
     elif action == "again":
         keeps_time = visit.form.get("recount") == "figure"
-        steps = [remove([sku], reason=None if keeps_time else AGAIN)]
+        steps = [remove([sku], reason=CORRECTED if keeps_time else AGAIN)]
         is_removed = True
     else:
         # Subtracting only the part would keep its time, so the other parts are recorded again.

@@ -76,6 +76,7 @@ def test_counter_hears_and_keeps_scans_after_a_colleague_has_booked(shop):
     phone.page.evaluate("() => { window.beeps = 0; window.beep = () => beeps++; }")
     shop.client.apply_count(1)
     expect(phone.page.get_by_text("This stocktake has been booked.")).to_be_visible()
+    expect(phone.page.locator("main form:not(#scan):visible")).to_have_count(0)
     phone.page.keyboard.type("MUG\nMUG\n")
     expect(phone.page.locator("#refused small")).to_have_text(["Stocktake 1 · 1 × MUG (2×)"])
     assert phone.page.evaluate("beeps") == 2
@@ -105,6 +106,18 @@ def test_count_again_asks_which_time_applies(shop, choice, total):
     count(phone, "MUG", total)
     shown = phone.page.locator("#last time").get_attribute("datetime")
     assert (shown == time.isoformat()) == (choice == CORRECT)
+    shop.client.apply_count(1)
+    assert shop.client.available("MUG") == 33
+
+
+def test_figure_can_be_corrected_after_the_shelf_was_chosen_by_mistake(shop):
+    shop.client.purchase({"MUG": 7}, occurred_at=hours_ago(1))
+    phone = phone_with_time(shop, hours_ago(2))
+    count(phone, "MUG", 4)
+    for choice in SHELF, CORRECT:
+        click(phone, "Count again")
+        click(phone, choice)
+        count(phone, "MUG", 40)
     shop.client.apply_count(1)
     assert shop.client.available("MUG") == 33
 
