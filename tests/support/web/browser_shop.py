@@ -61,9 +61,17 @@ _PHONE_SCRIPT = """
     // Pauses end early while the test waits, and so cause no needless retries during an outage.
     const pauses = new Set();
     const startTimer = setTimeout;
+    let nextPoll;
     window.setTimeout = (call, ms) => {
       if (ms === 1000) pauses.add(call);
+      if (ms === 400) nextPoll = call;
       return startTimer(call, ms === 400 ? 2000 : ms);  // Live updates are rarer, to save time.
+    };
+    // A poll has been handled once the next one is due.
+    window.pollNow = async () => {
+      const poll = nextPoll;
+      poll();
+      while (nextPoll === poll) await new Promise((resolve) => startTimer(resolve, 5));
     };
     window.retryNow = () => {
       for (const call of pauses) call();
@@ -129,6 +137,13 @@ class Phone:
     def settle(self):
         """Wait until every entry is booked or refused."""
         self.page.evaluate(_SETTLE)
+
+    def poll(self, times=1):
+        """Let live updates pass without their pauses. This fails if the view is reloaded."""
+        self.page.wait_for_load_state()
+        if self.page.evaluate("document.body.dataset.url && !byId('credential-file')"):
+            for _ in range(times):
+                self.page.evaluate("pollNow()")
 
     def reconnect(self):
         self.is_connected = True
