@@ -13,9 +13,13 @@ from distinv.files.booking.history.marks import (
     without_generated_id,
 )
 from distinv.files.booking.history.rebookings import is_rebooking
+from distinv.inventory.protocol.reasons import LOSS, meaning_of
 from distinv.model import TRANSIT, LedgerEntry
 from distinv.till.records import NOTE_PREFIX
 from distinv.web.page.frame.language import Language
+
+_OTHER_LOSS = "write-off"
+"""The reason of Scan's choice "Other". A plain correction has the reason "other"."""
 
 
 def happened_at(entry: LedgerEntry) -> datetime:
@@ -33,6 +37,11 @@ def shown_reference(reference: str | None, _: Language) -> str:
 
 def shown_location(name: str, _: Language) -> str:
     return _("In transit") if name == TRANSIT else name
+
+
+def is_write_off(kind: str, reason: str | None) -> bool:
+    """Return whether a removal of goods has one of the reasons that Scan offers for a write-off."""
+    return kind == "adjust" and (reason == _OTHER_LOSS or meaning_of(reason or "") in (LOSS, RETURNED))
 
 
 def shown_reason(entry: LedgerEntry, _: Language) -> str:
@@ -54,7 +63,7 @@ def shown_reason(entry: LedgerEntry, _: Language) -> str:
         return ""
     if reason == RETURNED:
         return _("Back to the supplier") if entry.delta < 0 else _("Returned")
-    if reason == "other":
+    if reason in ("other", _OTHER_LOSS):
         return _("Other")
     return entry.reason
 

@@ -12,6 +12,7 @@ from distinv._util.server_labels import server_labels
 from distinv.inventory.protocol.kinds import MOVEMENTS
 from distinv.web.page.frame.entry_facts import (
     happened_at,
+    is_write_off,
     shown_location,
     shown_note,
     shown_reason,
@@ -33,6 +34,7 @@ _TEMPLATES = Environment(
 )
 _TEMPLATES.globals["zip"] = zip
 _TEMPLATES.globals["happened_at"] = happened_at
+_TEMPLATES.globals["is_write_off"] = is_write_off
 _TEMPLATES.filters["place"] = shown_location
 _TEMPLATES.filters["typed_note"] = typed_note
 _TEMPLATES.globals["shown_note"] = shown_note

@@ -39,7 +39,7 @@ async def table(visit: Visit) -> FilteredRows:
 
     async def rows() -> AsyncIterator[Row]:
         async for entry, item in read_all(fetch):
-            label = str(kind(entry.kind, entry.reason))
+            label = str(kind(entry.kind, entry.reason, entry.delta < 0))
             if entry.kind == "shortfall":  # Users' spreadsheets filter by this label.
                 label = _("Sold, but not in the books")
             note = shown_note(entry)

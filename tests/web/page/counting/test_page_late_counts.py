@@ -58,6 +58,8 @@ async def test_review_asks_and_shows_the_new_differences(client, tab, counted_at
     await tab.press("Book the differences")
     assert (await client.get_count(count)).state == "applied"
     assert await client.available("MUG") == 5
+    assert "Moved before a count" in await tab.open("/ui/history")
+    assert "moved-before-count" not in tab.html
 
 
 async def test_message_names_no_rebooking_if_the_answer_moved_no_goods(client, tab, counted_at):

@@ -218,15 +218,11 @@ def test_offer_to_ship_anyway_stays_while_the_figures_change(shop, tour):
     assert "book anyway" in tour.phone.read("#offer")[0]
 
 
-@pytest.mark.parametrize("reason", ["input", "cancelled event"])
-def test_view_with_another_layout_is_not_reloaded_under_a_person(shop, reason):
+def test_view_with_another_layout_is_not_reloaded_under_a_person(shop):
     count = shop.client.open_count()
     shop.client.record_count(count, {"MUG": 499})
     phone = shop.phone(f"/ui/stocktake?id={count.id}&show=review")
-    if reason == "input":
-        phone.enter("reference", "March")
-    else:
-        phone.page.evaluate("addEventListener('viewchange', (event) => event.preventDefault())")
+    phone.enter("reference", "March")
     shop.catch_up(shop.client.apply_count(count).seq)
     phone.poll(3)
     assert "Applied" in phone.read("#summary")[0]

@@ -152,6 +152,23 @@ async def test_a_write_off_shows_its_reason_and_note(tab, client, reason, shown)
     assert "for the fair" in tab.text
 
 
+@pytest.mark.parametrize(
+    ("change", "reason", "label"),
+    [
+        (-1, "damaged", "Written off"),
+        (-1, "returned", "Written off"),
+        (-1, "write-off", "Written off"),
+        (-1, None, "Corrected"),
+        (1, "returned", "Corrected"),
+    ],
+)
+async def test_only_a_write_off_is_called_written_off(tab, client, change, reason, label):
+    booked = await client.adjust({"MUG": change}, reason=reason)
+    for path in "/ui/history", f"/ui/scan?booked={booked.seq}", "/ui/download?table=history":
+        text = await tab.open(path)
+        assert [each for each in ("Written off", "Corrected") if each in text] == [label]
+
+
 async def test_history_says_that_a_name_is_no_item(tab):
     text = await tab.open("/ui/history?sku=blue+mug")
     assert "There is no such item. Enter a barcode or SKU, such as that of Blue mug (MUG)." in text
