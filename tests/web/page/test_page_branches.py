@@ -289,9 +289,13 @@ async def test_orders_of_a_branch_are_read_again_only_after_its_changes(shop):
 async def test_history_offers_to_search_all_locations(shop):
     await shop.client.purchase({"MUG": 1}, location="leeds", reference="R1")
     browser = Tab(shop.app)
-    assert "No movements at york" in await browser.open("/ui/history?reference=R1&location=york")
+    await shop.client.put_item("CUP")
+    await shop.client.receive({"CUP": 1}, location="leeds")
+    assert "Blue mug" in await browser.open("/ui/history?reference=R1&location=york")
+    assert "This search covers all locations." in browser.text
+    assert "No movements at york" in await browser.open("/ui/history?sku=CUP&location=york")
     link = re.search('href="([^"]*)">Search all', browser.html)[1]
-    assert "Blue mug" in await browser.open(link.replace("&amp;", "&"))
+    assert "CUP" in await browser.open(link.replace("&amp;", "&"))
 
 
 @pytest.mark.slow

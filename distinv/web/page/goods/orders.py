@@ -1,14 +1,19 @@
 """Views of orders, which are reservations and backorders, and the buttons that advance one."""
 
 import re
+from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from functools import cache, partial
+from itertools import product
 from typing import Literal, NamedTuple
 
 from starlette.responses import Response
 
+from distinv.api.backend import backend_of
+from distinv.api.history.orders import read_movements, read_order
 from distinv.errors import DistinvError, InvalidRequest, ReservationClosed, UnknownReservation
 from distinv.inventory.protocol.checkout_references import is_of_checkout
+from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import MAIN, Cursor, Item, Level, Line, Page, Reservation, ReservationState
 from distinv.web.page.frame.language import FormError
 from distinv.web.page.frame.listing import (
@@ -21,9 +26,11 @@ from distinv.web.page.frame.listing import (
 )
 from distinv.web.page.frame.rendering import macros
 from distinv.web.page.frame.search import filtered
-from distinv.web.page.frame.visit import READ_TIMEOUT_S, PageRoute, Visit
-from distinv.web.page.goods import header, queued
+from distinv.web.page.frame.visit import READ_TIMEOUT_S, PageRoute, Visit, new_key
+from distinv.web.page.goods import header, queued, undo
+from distinv.web.page.goods.booking import Booking
 from distinv.web.page.goods.migrations.claims import check_not_claim
+from distinv.web.page.goods.movements import movements_of
 
 _LINES = 100
 _QUERY_ROWS_MAX = 1_000
@@ -63,7 +70,8 @@ def routes() -> list[PageRoute]:
             "/ui/order",
             _advance,
             "orders",
-            books=lambda form: form.get("action") == "ship",
+            fields_max=LIMITS.lines_per_command + _LINES,
+            books=lambda form: form.get("action") in ("ship", "return"),
             is_repeatable=True,
         ),
     ]
@@ -71,7 +79,7 @@ def routes() -> list[PageRoute]:
 
 async def _orders(visit: Visit) -> Response:
     copy = visit.stock.copy
-    position = copy.orders_position(_listed_location(visit))
+    position = copy.orders_position(searched_location(visit))
     visit.stop_if_unchanged(position, copy.short_levels)
     return visit.render(
         "goods/orders",
@@ -90,10 +98,20 @@ async def _order(visit: Visit) -> Response:
     page, pages = page_number(visit, len(lines), _LINES)
     missing_first = sorted(lines, key=lambda line: not line.missing)
     locations = [line.location for line in order.lines]
+    history = await read_order(backend_of(visit.client), order, READ_TIMEOUT_S)
+    movements = await movements_of(visit, [*history.parcels, *history.returns])
+    left = history.shipped - history.taken_back
+    # The ledger names only parts, so any kit that they make can come back.
+    kits = [sku for sku, kit in visit.stock.copy.kits.items() if Counter(kit.components) <= left]
     return visit.render(
         "goods/order",
         order=order,
         lines=missing_first[(page - 1) * _LINES : page * _LINES],
+        history=history,
+        movements=movements,
+        booked_items={item.sku: item for _, item in movements},
+        sale=Booking(order.version, history.parcels),
+        returnable=dict.fromkeys([*sorted(kits), *left]),
         page=page,
         pages=pages,
         goods=_goods_of(lines),
@@ -106,7 +124,7 @@ async def _order(visit: Visit) -> Response:
 
 
 async def _advance(visit: Visit) -> Response:
-    """Commit, ship or cancel an order, unless it has changed since the visitor saw it."""
+    """Book a return. Or commit, ship or cancel an order, if it is as the visitor saw it."""
     _ = visit.language
     client = visit.client
     action = visit.form.get("action", "")
@@ -114,6 +132,8 @@ async def _advance(visit: Visit) -> Response:
     order = await _read(visit)
     shown = visit.form.get("version", "")
     try:
+        if action == "return" and order.reference:
+            return await _return(visit, order.reference)
         if action not in (*commands, "ship"):
             raise FormError(_("Choose one of the buttons."))
         if is_of_checkout(order.reference):
@@ -146,6 +166,22 @@ async def _ship(visit: Visit, order: Reservation, key: str) -> Response:
     return await booked.show(visit, "/ui/order", id=order.id)
 
 
+async def _return(visit: Visit, reference: str) -> Response:
+    """Take back goods from any of an order's parcels. The servers know how many are left."""
+    _ = visit.language
+    lines = []
+    for name, text in visit.form.items():
+        sku = name.removeprefix("quantity.")
+        if sku != name and (quantity := _.quantity(text.strip() or "0", visit.item(sku))):
+            lines.append(Line(sku, quantity))
+    if not lines:
+        raise FormError(_("Enter a quantity above 0."))
+    sale = Booking(0, (await read_movements(backend_of(visit.client), reference)).parcels)
+    key = visit.form.get("key") or new_key()
+    booked = await undo.book_return(visit, sale, lines, key, reference)
+    return await booked.show(visit, visit.address(returning=""))
+
+
 async def table(visit: Visit) -> FilteredRows:
     """Return the filtered orders for a download, with one row for each line of an order."""
     _ = visit.language
@@ -158,8 +194,8 @@ async def table(visit: Visit) -> FilteredRows:
                 item = line.item
                 numbers = (line.open, line.shipped, line.cancelled, line.missing)
                 yield (
-                    *(str(order.id), order.reference, order.created_at, str(state(order.state))),
-                    *(item.sku, item.name, line.location),
+                    *(str(order.id or ""), order.reference, order.created_at),
+                    *(str(state(order.state)), item.sku, item.name, line.location),
                     *map(item.from_units, numbers),
                     item.unit,
                 )
@@ -181,8 +217,8 @@ def _is_by_reference(visit: Visit) -> bool:
     return bool(visit.query.get("reference", "").strip())
 
 
-def _listed_location(visit: Visit) -> str:
-    """Return the location whose orders are listed, or "" for all."""
+def searched_location(visit: Visit) -> str:
+    """Return the location whose orders or movements are listed, or "" for all."""
     # A customer can ask about an order at any branch.
     return "" if _is_by_reference(visit) else visit.location
 
@@ -190,34 +226,60 @@ def _listed_location(visit: Visit) -> str:
 async def _read(visit: Visit) -> Reservation:
     _ = visit.language
     try:
+        if reference := visit.query.get("reference"):
+            reserved = await visit.client.list_reservations(reference=reference, newest_first=True)
+            if order := next(iter(reserved), None) or await _sale(visit, reference):
+                return order
         return await visit.client.get_reservation(visit.number("id"), timeout=READ_TIMEOUT_S)
     except InvalidRequest, UnknownReservation:
         raise UnknownReservation(_("There is no such order.")) from None
+
+
+async def _sale(visit: Visit, reference: str) -> Reservation | None:
+    """Return the parcels under a reference as a completed order, with the id 0."""
+    parcels = (await read_movements(backend_of(visit.client), reference)).parcels
+    if not parcels:
+        return None
+    lines = tuple(Line(entry.sku, -entry.delta, entry.location) for entry in parcels)
+    return Reservation(0, "fulfilled", lines, None, parcels[0].at, reference, parcels[0].actor)
+
+
+def _spellings(reference: str) -> list[str]:
+    """Return an order's number with and without "#", which shops print but need not export."""
+    other = reference.replace("#", "") if "#" in reference else f"#{reference}"
+    return [reference, other] if 0 < len(other) <= LIMITS.reference_chars else [reference]
 
 
 def _reservations(visit: Visit) -> Fetch[Reservation]:
     """List open orders oldest first, as they are worked on, and all orders newest first."""
     show = _show(visit)
     newest_first = show == "all"
-    location = _listed_location(visit)
+    location = searched_location(visit)
 
     async def by_reference(
         sku: str | None, reference: str | None, after: Cursor | None, limit: int
     ) -> Page[Reservation]:
         pages: list[Page[Reservation]] = []
-        for state in _STATES[show]:  # A query can filter by only one state.
+        sales = []
+        spellings = _spellings(reference) if reference else [reference]
+        for state, spelling in product(_STATES[show], spellings):  # A query takes one of each.
             query = partial(
                 visit.client.list_reservations,
                 state,
                 sku=sku,
-                reference=reference,
+                reference=spelling,
                 newest_first=newest_first,
                 timeout=READ_TIMEOUT_S,
             )
             # The additional row shows whether there is another page.
             wanted = min(limit + 1, _QUERY_ROWS_MAX)
             pages.append(await _orders_at(location, query, after, wanted))
-        return _merged(pages, limit, newest_first=newest_first)
+            if spelling and show == "all" and after is None and not pages[-1].items:
+                sale = await _sale(visit, spelling)
+                if sale is not None and _matches(sale, show, sku):
+                    sales.append(sale)
+        merged = _merged(pages, limit, newest_first=newest_first)
+        return Page((*sales, *merged.items), merged.next)
 
     async def search(
         sku: str | None, reference: str | None, after: Cursor | None, limit: int
@@ -284,17 +346,16 @@ def _is_listed(order: Reservation, location: str) -> bool:
 
 
 def _merged(pages: list[Page[Reservation]], limit: int, *, newest_first: bool) -> Page[Reservation]:
-    """Merge the pages of several states into one. With `newest_first`, there is only one page."""
+    """Merge the pages of several states or spellings into one."""
     cursors = [page.next for page in pages if isinstance(page.next, int)]
-    end = min(cursors, default=None)
+    sign = -1 if newest_first else 1
+    end = min(cursors, key=lambda cursor: sign * cursor, default=None)
     # An order whose state changed between two queries can be on both pages.
     by_id = {order.id: order for page in pages for order in page}
-    orders = list(by_id.values())
-    if not newest_first:
-        orders.sort(key=lambda order: order.id)
-        if end is not None:
-            # Beyond the lowest cursor, the orders in one of the states have not been read yet.
-            orders = [order for order in orders if order.id <= end]
+    orders = sorted(by_id.values(), key=lambda order: sign * order.id)
+    if end is not None:
+        # Beyond the nearest cursor, the orders of one of the queries have not been read yet.
+        orders = [order for order in orders if sign * order.id <= sign * end]
     if len(orders) > limit:
         orders = orders[:limit]
         end = orders[-1].id
@@ -346,7 +407,10 @@ def _oversold_locations(visit: Visit, lines: list[OrderLine]) -> list[str]:
 
 def _quantities(lines: Iterable[Line]) -> dict[tuple[str, str], int]:
     """Return the quantities by SKU and location."""
-    return {(line.sku, line.location or MAIN): line.quantity for line in lines}
+    units = Counter[tuple[str, str]]()
+    for line in lines:
+        units[line.sku, line.location or MAIN] += line.quantity
+    return dict(units)
 
 
 def _free_units(visit: Visit, level: Level, location: str) -> int:

@@ -12,8 +12,8 @@ from distinv.api.backend import backend_of
 from distinv.api.history.names import is_count
 from distinv.api.many_lists import rows_of_each
 from distinv.api.open_orders import obstacles_of
-from distinv.errors import DistinvError, InsufficientStock, NotFound
-from distinv.model import Item, Line
+from distinv.errors import DistinvError, InsufficientStock, NotFound, QuantityExceeded
+from distinv.model import Item, Line, Shortage
 from distinv.web.page.frame.language import FormError
 from distinv.web.page.frame.listing import ROWS, page_number
 from distinv.web.page.frame.visit import PageRoute, Visit, new_key
@@ -97,31 +97,38 @@ async def _return(visit: Visit) -> Response:
         lines = _returned_lines(visit, await with_booked_items(visit, booking))
         if not lines:
             raise FormError(_("Enter a quantity above 0."))
-        booked = await _take_back(visit, booking, lines, visit.form.get("key") or new_key())
+        booked = await book_return(visit, booking, lines, visit.form.get("key") or new_key())
     except (DistinvError, FormError) as error:
         visit.fail(error)
         return await _show(visit)
     return await booked.show(visit, visit.back("/ui/history"))
 
 
-async def _take_back(
-    visit: Visit, sale: Booking, lines: list[Line] | None, key: str
+async def book_return(
+    visit: Visit, sale: Booking, lines: list[Line] | None, key: str, order: str | None = None
 ) -> reporting.Booked:
-    """Book the return of `lines`, or of all that is left, as the form's header describes it."""
+    """Take back `lines`, or all that is left, of a sale or of its whole `order`."""
     to = visit.form.get("to", "")  # This is "at LOCATION", "nowhere", or else the original place.
     location = to.removeprefix("at ") if to.startswith("at ") else None
     header.check_answered(visit, location)
-    send = partial(
-        visit.client.reverse,
-        sale.seq,
-        lines,
-        location=location,
-        restock=to != "nowhere",
-        reason="returned",
-    )
+    if order and not to and len(sale.locations) == 1:
+        location = sale.locations[0]  # A credential for some locations must name one.
+    client = visit.client
+    command = partial(client.take_back, order) if order else partial(client.reverse, sale.seq)
+    send = partial(command, lines, location=location, restock=to != "nowhere", reason="returned")
     # An item that has become a kit since the sale comes back as its parts.
-    skus = list(in_parts(visit.stock.copy, {line.sku: 1 for line in lines or sale.lines}))
-    return await header.book(visit, send, key, skus, [location] if location else sale.locations)
+    asked = in_parts(visit.stock.copy, {line.sku: line.quantity for line in lines or sale.lines})
+    locations = [location] if location else sale.locations
+    try:
+        return await header.book(visit, send, key, asked, locations)
+    except QuantityExceeded as error:
+        if order:  # The servers name only an item's last location, but the clerk needs the total.
+            error.shortages = tuple(_in_total(short, asked[short.sku]) for short in error.shortages)
+        raise
+
+
+def _in_total(short: Shortage, asked: int) -> Shortage:
+    return evolve(short, available=short.available + max(0, asked - short.requested))
 
 
 def _returned_lines(visit: Visit, booking: Booking) -> list[Line]:
@@ -175,7 +182,7 @@ def _is_move_off_sale(visit: Visit, booking: Booking) -> bool:
 
 
 async def _undo(visit: Visit) -> Response:
-    """Reverse a command as a mistake. Where it matters, first ask if sold goods came back."""
+    """Reverse a command as a mistake. First warn of an order, or ask if sold goods came back."""
     _ = visit.language
     seq = visit.number("seq")
     answer = visit.form.get("returned")
@@ -184,11 +191,15 @@ async def _undo(visit: Visit) -> Response:
         booking = await read_booking(visit.client, seq)
         if booking.is_undone:
             return visit.redirect(visit.back(), undone=seq)
+        ships_order = any(entry.kind == "fulfill" for entry in booking.entries or ())
+        visit.template_values["ships_order"] = ships_order
         if not answer and booking.is_sale and await _may_be_counted(visit, booking):
             return visit.render("goods/undo", shortages=(), may_retry=False, sale=booking)
+        if ships_order and not answer and not visit.form.get("warned"):
+            return visit.render("goods/undo", shortages=(), may_retry=False, must_confirm=True)
         key = booking.undo_key or new_key()
         if answer == "yes":
-            returned = await _take_back(visit, booking, None, key)
+            returned = await book_return(visit, booking, None, key)
             undo_seq, needs_recount = returned.seq, returned.needs_recount
         else:
             receipt = await visit.client.reverse(

@@ -18,6 +18,7 @@ from distinv.web.page.frame.search import filtered
 from distinv.web.page.frame.visit import READ_TIMEOUT_S, PageRoute, Visit
 from distinv.web.page.goods.booked_rows import SIDE_EFFECTS
 from distinv.web.page.goods.movements import EntryWithUnit, ItemPageRow, movements_of, newest_rows
+from distinv.web.page.goods.orders import searched_location
 
 
 def routes() -> list[PageRoute]:
@@ -27,10 +28,9 @@ def routes() -> list[PageRoute]:
 async def _history(visit: Visit) -> Response:
     is_live = not visit.query.get("after")  # Older screens have no new entries.
     # A search by location can be expensive, so a sale elsewhere must not repeat it.
-    visit.stop_if_unchanged(is_live and visit.stock.copy.orders_position(visit.location))
-    return visit.render(
-        "stock/history", copy=visit.stock.copy, screen=await read_screen(visit, _rows)
-    )
+    location = searched_location(visit)
+    visit.stop_if_unchanged(is_live and visit.stock.copy.orders_position(location))
+    return visit.render("stock/history", location=location, screen=await read_screen(visit, _rows))
 
 
 async def table(visit: Visit) -> FilteredRows:
@@ -65,7 +65,7 @@ def _entries(visit: Visit) -> Fetch[LedgerEntry]:
     ) -> Page[LedgerEntry]:
         return await visit.client.ledger(
             sku=sku,
-            location=visit.query.get("location") or None,
+            location=searched_location(visit) or None,
             reference=reference,
             since=since,
             until=until,
