@@ -41,7 +41,9 @@ def shown_location(name: str, _: Language) -> str:
 
 def is_write_off(kind: str, reason: str | None) -> bool:
     """Return whether a removal of goods has one of the reasons that Scan offers for a write-off."""
-    return kind == "adjust" and (reason == _OTHER_LOSS or meaning_of(reason or "") in (LOSS, RETURNED))
+    return kind == "adjust" and (
+        reason == _OTHER_LOSS or meaning_of(reason or "") in (LOSS, RETURNED)
+    )
 
 
 def shown_reason(entry: LedgerEntry, _: Language) -> str:

@@ -207,7 +207,7 @@ async def test_lines_that_were_counted_since_are_not_brought_back(shop):
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "name", "booked", "later"),
-    [("move", "destination", "back", "van"), ("write-off", "reason", "damaged", "other")],
+    [("move", "destination", "back", "van"), ("write-off", "reason", "damaged", "write-off")],
 )
 async def test_lines_are_brought_back_with_their_own_settings(shop, kind, name, booked, later):
     for location in "back", "van":
