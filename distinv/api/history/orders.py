@@ -99,7 +99,9 @@ async def _read_commands(backend: Backend, seqs: set[int]) -> list[PastCommand]:
 
 
 def _has_one_reference(command: PastCommand) -> bool:
-    return len({effect.about.reference for effect in command.effects if effect.is_sale}) == 1
+    """Return whether a command ships a single order, and perhaps goods without a reference."""
+    references = {effect.about.reference for effect in command.effects if effect.is_sale}
+    return len(references - {""}) == 1
 
 
 def _most_ordered(order: Reservation, commands: list[PastCommand]) -> Counter[str]:

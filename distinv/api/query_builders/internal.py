@@ -42,10 +42,12 @@ def resolve(key: str, **options: Unpack[ReadOptions]) -> PreparedQuery[Resolutio
     )
 
 
-def incoming_rows(after: Any, limit: int) -> PreparedQuery[Page[IncomingRow]]:
+def incoming_rows(
+    after: Any, limit: int, **options: Unpack[ReadOptions]
+) -> PreparedQuery[Page[IncomingRow]]:
     """List the raw rows of all records. The public values are slower, and lack `created_seq`."""
     return prepare_page(
-        queries.IncomingQuery(state=None, after=after, limit=limit), {}, lambda page: page.rows
+        queries.IncomingQuery(state=None, after=after, limit=limit), options, lambda page: page.rows
     )
 
 

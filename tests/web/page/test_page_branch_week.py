@@ -74,7 +74,6 @@ def take_back_a_scarf_from_york(clerk, office):
     clerk.click("History")
     clerk.enter("reference", "Y-41")
     clerk.click("Search")
-    clerk.click("Search all locations")
     assert re.fullmatch(r"Booked \d+/\d+/\d+, [\d:]+", clerk.read("th .booked-at")[0])
     clerk.look("06-receipt")
     clerk.click("Return…")

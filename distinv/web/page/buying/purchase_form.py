@@ -83,7 +83,9 @@ async def show_draft(visit: Visit, further_lines: Mapping[str, str]) -> Response
     _ = visit.language
     form = _submitted(visit, await _order_to_edit(visit))
     form.location = form.location or visit.booking_location()
-    lines = {**form.lines, **further_lines}
+    lines = dict(form.lines)
+    for sku, suggested in further_lines.items():
+        lines.setdefault(sku, suggested)
     form.lines = {sku: text for sku, text in lines.items() if text.strip("0.,")}
     if len(form.lines) > LIMITS.lines_per_command:
         problem = _("These are too many items for one order. Go back, and search for some of them.")

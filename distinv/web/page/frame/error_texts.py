@@ -93,10 +93,10 @@ class Explainer:
     def _explain_quantities(self, error: errors.DistinvError, reason: Reason) -> str:
         """Return the text for an error that lists too small quantities, or "" for another one."""
         _ = self._language
+        if reason in (Reason.WAITING_FULL, Reason.COUNT_OUTDATED):
+            return ""  # These are about a limit and a count, and not about the available stock.
         if isinstance(error, errors.InsufficientStock | errors.CountBelowCommitted):
-            # These reasons are about a limit and a count, and not about the available stock.
-            if reason not in (Reason.WAITING_FULL, Reason.COUNT_OUTDATED):
-                return self._explain_shortages(error)
+            return self._explain_shortages(error)
         if not isinstance(error, errors.QuantityExceeded):
             return ""
         left = "; ".join(map(self._describe_rest, error.shortages)) or 0

@@ -25,7 +25,7 @@ class OrderSale:
     _units: Counter[str]
     number: str
     answer: str
-    """The `consent` that the visitor has given. It stays in the form if the order ends."""
+    """The visitor's `consent`, or else "shown" and the number. It stays if the order ends."""
     parts: list[Reservation] = Factory(list)
     """The open reservations of the order, with backorders last."""
     open_here: Counter[str] = Factory(Counter)
@@ -50,7 +50,8 @@ class OrderSale:
         return Counter({line.sku: line.quantity for line in lines})
 
     @property
-    def is_answered(self) -> bool:
+    def was_open(self) -> bool:
+        """Whether the visitor has seen this order while it was open."""
         return self.answer.partition(" ")[2] == self.number
 
     async def book(self, key: str, time: datetime | None) -> Booked:

@@ -230,7 +230,7 @@ class _Screen:
             await sale.look_up(None)
         if self.settings["kind"] == "delivery":
             booked = await self._delivery().book(self.settings["key"], time)
-        elif sale and (sale.parts or sale.is_answered):
+        elif sale and (sale.parts or sale.was_open):
             booked = await sale.book(self.settings["key"], time)
         else:
             booked = await self._submission(self.draft.totals()).book(time)

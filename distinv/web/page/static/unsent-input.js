@@ -3,22 +3,28 @@
 // page.js leaves a form alone while it is in use, and does not reload its view. The tab's storage
 // brings the input back after a change of language, Back, or a visit to another view.
 //
-// A template needs no marks for this, with three exceptions:
-//   data-never-kept  The field or form is not stored.
-//   data-discards    The link leaves its form, and discards the input.
-//   data-redraw      Only the server can add the form's fields. This address does so, and books nothing.
+// Sending a form moves its input from INPUT_KEY to SENT_KEY. The next view drops it if the form has
+// succeeded, and moves it back if the form was refused or its response never came.
+//
+// A template needs no marks for this, with these exceptions:
+//   data-never-kept    The field or form is not stored.
+//   data-kept-minutes  The form's input soon becomes untrue, as a count does.
+//   data-discards      The link leaves its form, and discards the input.
+//   data-has-pages     The form also sends the input of its other pages.
+//   data-redraw        Only the server can add the form's fields. This address does so, and books nothing.
 "use strict";
 
 // A reply is the response to a form. It has questions, errors and offers that a live update lacks.
 const IS_REPLY = Boolean(document.body.dataset.reply);
 const INPUT_KEY = `input ${document.body.dataset.root} ${OWNER}`;
 const SENT_KEY = `sent ${INPUT_KEY}`;
-const INPUT_AGE_MAX_MS = 8 * 3600 * 1000; // Yesterday's input must not return.
+const KEPT_MINUTES = 8 * 60; // Yesterday's input must not return.
 const VIEW_PARAMETERS = ["lang", "back", "page", "q", "days"]; // These do not change a form's subject.
 // scan.js and stocktake.js manage the forms #draft and #scan themselves.
 const NEVER_KEPT = "#draft, #scan, [data-never-kept], [type=password], [type=file], [readonly]";
 // The identities of the forms that have led to this view. They are finished when its own form is.
 let earlierForms = [];
+let isRestoring = false;
 
 const isTick = (field) => field.type === "checkbox" || field.type === "radio";
 const nameOf = (field) => (field.type === "checkbox" ? `${field.name} ${field.value}` : field.name);
@@ -47,16 +53,16 @@ function identityOf(form) {
   return form.dataset.identity;
 }
 
-// Returns the stored input, as {savedAt, values, earlierForms} by the identity of its form.
+// Returns the stored input, as {expiresAt, values, earlierForms} by the identity of its form.
 function storedInput() {
   const entries = Object.entries(readStored(INPUT_KEY) ?? {});
-  return Object.fromEntries(entries.filter(([, input]) => Date.now() - input.savedAt < INPUT_AGE_MAX_MS));
+  return Object.fromEntries(entries.filter(([, input]) => Date.now() < input.expiresAt));
 }
 
 // Removes the input of some forms from the storage, and returns it.
 function takeInput(identities) {
   const stored = storedInput();
-  const taken = Object.fromEntries(identities.map((identity) => [identity, stored[identity] ?? { savedAt: 0 }]));
+  const taken = Object.fromEntries(identities.map((identity) => [identity, stored[identity] ?? { expiresAt: 0, values: {} }]));
   for (const identity of identities) delete stored[identity];
   store(INPUT_KEY, stored);
   return taken;
@@ -66,7 +72,8 @@ function storeInput(form, field) {
   const stored = storedInput();
   const values = form.dataset.redraw ? Object.fromEntries(new FormData(form)) : { ...stored[identityOf(form)]?.values };
   if (!form.dataset.redraw) values[nameOf(field)] = field.type === "checkbox" ? field.checked : field.value;
-  store(INPUT_KEY, { ...stored, [identityOf(form)]: { savedAt: Date.now(), values, earlierForms } });
+  const expiresAt = Date.now() + (form.dataset.keptMinutes ?? KEPT_MINUTES) * 60_000;
+  store(INPUT_KEY, { ...stored, [identityOf(form)]: { expiresAt, values, earlierForms } });
 }
 
 // Enters stored values in their original order, so that the view's scripts react as they did before.
@@ -78,7 +85,9 @@ function retype(form, values) {
     field[isTick(field) ? "checked" : "value"] = value;
     if (!isEdited(field)) continue;
     field.closest("details")?.setAttribute("open", "");
+    isRestoring = true;
     for (const type of ["input", "change"]) field.dispatchEvent(new Event(type, { bubbles: true }));
+    isRestoring = false;
     byId("restored").hidden = false;
   }
 }
@@ -94,11 +103,13 @@ async function redraw(form, input) {
 }
 
 function restoreInput() {
-  // A sent form's input returns only if the reply shows that nothing was booked.
   const sent = readStored(SENT_KEY);
   store(SENT_KEY, undefined);
   if (sent && IS_REPLY) earlierForms = Object.keys(sent);
-  if (document.body.dataset.reply === "final") store(INPUT_KEY, { ...storedInput(), ...sent });
+  const isUnanswered = performance.getEntriesByType("navigation")[0]?.type === "back_forward";
+  // Such a form may have been booked. With its first key, sending it again is safe.
+  if (isUnanswered) for (const input of Object.values(sent ?? {})) if (input.key) input.values.key = input.key;
+  if (isUnanswered || document.body.dataset.reply === "final") store(INPUT_KEY, { ...storedInput(), ...sent });
   renewUsedForms(Boolean(sent) && !IS_REPLY);
   for (const form of [...document.forms].filter(isKept)) {
     const input = storedInput()[identityOf(form)];
@@ -108,11 +119,24 @@ function restoreInput() {
   }
 }
 
+function noteSentInput(form) {
+  const sent = takeInput([identityOf(form), ...earlierForms]);
+  const input = sent[identityOf(form)];
+  input.key = form.elements.key?.value;
+  store(SENT_KEY, sent);
+  if (form.matches("[data-has-pages]")) form.addEventListener("formdata", addOtherPages, { once: true });
+
+  function addOtherPages({ formData }) {
+    // The server ignores an empty field, so a space stands for an emptied one.
+    for (const [name, value] of Object.entries(input.values)) if (!formData.has(name)) formData.set(name, value || " ");
+  }
+}
+
 addEventListener("input", ({ target: field }) => {
-  if (isKept(field.form) && !field.matches(NEVER_KEPT)) storeInput(field.form, field);
+  if (!isRestoring && isKept(field.form) && !field.matches(NEVER_KEPT)) storeInput(field.form, field);
 });
 addEventListener("submit", ({ target: form, defaultPrevented }) => {
-  if (isKept(form) && !defaultPrevented) store(SENT_KEY, takeInput([identityOf(form), ...earlierForms]));
+  if (isKept(form) && !defaultPrevented) noteSentInput(form);
 });
 addEventListener("click", ({ target }) => {
   if (!target.closest("[data-discards]")) return;

@@ -1,14 +1,16 @@
 """An item's supplier: its attribute `supplier`, or else the supplier of its latest order."""
 
+from functools import partial
 from operator import attrgetter
 from weakref import WeakKeyDictionary
 
 from distinv.api import paging, query_builders
 from distinv.api.backend import backend_of
 from distinv.api.stock_copy import StockCopy
+from distinv.errors import Unavailable
 from distinv.files.booking.stock.item_details import SUPPLIER
 from distinv.model import AttributeValue, Item
-from distinv.web.page.frame.visit import Visit
+from distinv.web.page.frame.visit import READ_TIMEOUT_S, Visit
 
 _ORDERED_FROM: WeakKeyDictionary[StockCopy, tuple[int, dict[str, str]]] = WeakKeyDictionary()
 """The last result of `_latest_suppliers`, and the `ordered_at` for which it holds."""
@@ -31,9 +33,13 @@ async def _latest_suppliers(visit: Visit) -> dict[str, str]:
     known_version, known = _ORDERED_FROM.get(copy, (None, {}))
     if version == known_version or visit.is_partitioned or not visit.stock.is_current:
         return known
-    records = paging.rows(backend_of(visit.client), query_builders.incoming_rows)
+    query = partial(query_builders.incoming_rows, timeout=READ_TIMEOUT_S)
+    try:
+        records = [row async for row in paging.rows(backend_of(visit.client), query)]
+    except Unavailable:
+        return known
     latest: dict[str, str] = {}
-    for order in sorted([row async for row in records], key=attrgetter("created_seq")):
+    for order in sorted(records, key=attrgetter("created_seq")):
         if supplier := order.supplier:
             latest |= {sku: supplier for sku, line in order.lines.items() if line.expected}
     _ORDERED_FROM[copy] = version, latest

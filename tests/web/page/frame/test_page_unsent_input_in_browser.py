@@ -2,7 +2,11 @@
 
 import pytest
 from playwright.sync_api import expect
-from support.web.browser_shop import IN_BROWSER, chromium, open_shop
+from support.web.browser_shop import IN_BROWSER, KEY, chromium, open_shop
+
+from distinv import calls
+from distinv.credentials import make_claims, write_credential
+from distinv.wire.keyring import make_credential
 
 pytestmark = IN_BROWSER
 expect.set_options(timeout=30_000)
@@ -117,7 +121,7 @@ def test_booked_input_does_not_return_but_that_of_another_form_does(shop):
     expect(field(phone, "quantity", "#receive")).to_have_value("")
 
 
-def test_input_returns_only_to_its_item_its_author_and_its_day(shop):
+def test_input_returns_only_to_its_item_its_author_and_while_it_is_true(shop):
     phone = shop.phone("/ui/sign-in")
     phone.enter("credential", "secret")
     phone.sign_in("ann")
@@ -134,8 +138,61 @@ def test_input_returns_only_to_its_item_its_author_and_its_day(shop):
     phone.sign_in("ann")
     assert quantity_at(ITEM) == "4"
     assert "secret" not in phone.page.evaluate("JSON.stringify(sessionStorage)")
-    phone.move_clocks(calendar_s=9 * 3600)
-    assert quantity_at(ITEM) == ""
+    for expected in "4", "":  # A visit does not make the count younger.
+        phone.move_clocks(calendar_s=3 * 60)
+        assert quantity_at(ITEM) == expected
+
+
+def test_order_has_the_figures_that_were_typed_on_other_pages(shop):
+    operations = []
+    for sku in [f"A-{number:02}" for number in range(99)]:
+        operations.append(calls.put_item(sku, attributes={"supplier": "Acme"}))
+        operations.append(calls.set_reorder_point(sku, 4))
+    shop.catch_up(shop.client.execute(operations).seq)
+    phone = shop.phone("/ui/reorder?q=A-")
+    field(phone, "order:A-00").fill("120")
+    field(phone, "order:A-01").fill("")
+    follow(phone, "Next")
+    press(phone, "Order these")
+    press(phone, "Save")
+    ordered = {line.sku: line.expected for line in shop.client.get_incoming("PO-1").lines}
+    assert [ordered.get(sku) for sku in ("A-00", "A-01", "A-02")] == [120, None, 5]
+
+
+def test_draft_from_reordering_does_not_replace_another_unsaved_order(shop):
+    phone = shop.phone("/ui/incoming/order")
+    field(phone, "supplier").fill("Wood")
+    phone.open("/ui/reorder")
+    press(phone, "Order these")
+    press(phone, "Save")
+    phone.open("/ui/incoming/order")
+    expect(field(phone, "supplier")).to_have_value("Wood")
+
+
+def test_back_after_a_lost_response_restores_the_form_which_books_once(shop):
+    phone = shop.phone("/")
+    phone.open(ITEM)
+    field(phone, "quantity", "#receive").fill("12")
+
+    def lose_response(route):
+        route.fetch(max_redirects=0)
+        route.abort()
+
+    phone.page.route("**/ui/article*", lose_response, times=1)
+    with phone.page.expect_event("framenavigated"):  # The browser shows its own error.
+        phone.press("Receive")
+    phone.page.go_back()
+    phone.open(ITEM)
+    expect(field(phone, "quantity", "#receive")).to_have_value("12")
+    press(phone, "Receive")
+    assert shop.client.level("MUG").on_hand == 14
+
+
+def test_credential_of_a_qr_code_is_not_stored(shop):
+    token = write_credential(make_credential(KEY, make_claims("ann", ["read"]))).split()[-1]
+    phone = shop.phone(f"/ui/sign-in#{token}")
+    press(phone, "Sign in")
+    assert token not in phone.page.evaluate("JSON.stringify(sessionStorage)")
 
 
 def test_new_kit_keeps_its_added_rows_until_it_is_left_without_saving(shop):

@@ -27,7 +27,7 @@ async def scan(shop, number, *codes, location="main"):
 
 
 def consent(screen):
-    return unescape(re.search('name="order" value="(.*?)"', screen.html)[1])
+    return unescape(re.findall('name="order" value="(.*?)"', screen.html)[-1])
 
 
 async def ship(screen, do="book"):
@@ -132,3 +132,22 @@ async def test_later_export_books_neither_the_order_nor_the_extra_goods(shop, no
     tab = await upload("fulfilled")
     assert "Lines to book 0" in tab.text
     assert "other lines" not in tab.text
+
+
+async def test_order_that_a_colleague_ships_meanwhile_is_not_sold_again(shop):
+    order = await shop.client.reserve({"MUG": 2}, reference="#10")
+    screen = await scan(shop, "10", "MUG", "MUG")
+    await shop.client.fulfill(order)
+    assert "no longer open" in (await screen.send("book")).text
+    assert await on_hand(shop) == 3
+
+
+async def test_orders_page_shows_the_undo_of_a_sale_with_extra_goods(shop):
+    order = await shop.client.reserve({"MUG": 2}, reference="7")
+    screen = await scan(shop, "7", *["MUG"] * 3)
+    await ship(screen)
+    sale = await shop.client.resolve(screen.fields["key"])
+    await shop.client.reverse(sale.seq, reason="correction")
+    tab = Tab(shop.app)
+    assert "Taken back" in await tab.open(f"/ui/order?id={order.id}")
+    assert tab.links("Return<") == []
