@@ -381,3 +381,8 @@ async def test_undone_count_is_not_reported_as_unchanged(shop):
     assert "Undone." in html
     assert "Counted since" not in html
     assert await shop.client.available("MUG") == 12
+
+
+def test_weight_from_another_language_is_not_advised_to_lose_its_point():
+    with pytest.raises(FormError, match="schreiben Sie 1,250"):
+        LANGUAGES["de"].quantity("1.250", Item("TEA", unit="kg", scale=3))

@@ -67,9 +67,9 @@ async def record_scan(visit: Visit, number: int, item: Item) -> Recorded:
         advice = _("Count it again.")
         raise FormError(f"{_.unit_change(item, former_unit)} {advice}")
     if item.scale and not total:
-        raise FormError(
-            _("{sku} is measured in {unit}: enter the total.", sku=item.sku, unit=item.unit)
-        )
+        cause = _("{sku} is measured in {unit}: enter the total.", sku=item.sku, unit=item.unit)
+        advice = _("Type it in the Total field, and scan the item again.")
+        raise FormError(f"{cause} {advice}")
     quantity = typed_total(visit, total, item) if total else 1
     if item.components and not quantity:  # This would record that there are none of the parts.
         raise FormError(_("Enter a quantity above 0."))

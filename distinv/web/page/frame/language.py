@@ -114,7 +114,11 @@ class Language:
         if sign == "-":
             raise FormError(self("Enter the quantity without a minus sign."))
         if mark == self.thousands and len(decimals) == 3 and whole.strip("0"):
-            raise FormError(self("Enter the quantity without a thousands separator."))
+            problem = self("Enter the quantity without a thousands separator.")
+            if item.scale >= len(decimals):  # The figure may be a weight from another language.
+                example = f"{whole}{self.decimal}{decimals}"
+                problem += " " + self("For decimals, write {example}.", example=example)
+            raise FormError(problem)
         if len(decimals) > item.scale:
             raise FormError(
                 self("This item allows at most {places} decimal places.", places=item.scale)

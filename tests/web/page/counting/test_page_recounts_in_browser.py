@@ -214,3 +214,11 @@ def test_product_is_a_total_unless_a_scanner_has_typed_it(shop):
     assert (counted(shop), phone.refusals()) == ({"MUG": 72}, [])
     total.evaluate(SCAN_INTO, "3x24")
     expect(phone.page.locator("#refused")).to_contain_text("the cursor was in the Total field")
+
+
+def test_scan_after_a_mistyped_total_counts_nothing(shop):
+    phone = shop.phone(COUNT)
+    phone.page.get_by_label("Total (optional)").press_sequentially("2o\n")
+    phone.scan("MUG")
+    expect(phone.page.locator("#refused")).to_contain_text("“2o” is not a quantity")
+    assert counted(shop) == {}
