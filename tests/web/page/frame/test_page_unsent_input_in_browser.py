@@ -176,11 +176,10 @@ def test_back_after_a_lost_response_restores_the_form_which_books_once(shop):
 
     def lose_response(route):
         route.fetch(max_redirects=0)
-        route.abort()
+        route.fulfill(status=502, content_type="text/html", body="Bad Gateway")
 
     phone.page.route("**/ui/article*", lose_response, times=1)
-    with phone.page.expect_event("framenavigated"):  # The browser shows its own error.
-        phone.press("Receive")
+    press(phone, "Receive")
     phone.page.go_back()
     phone.open(ITEM)
     expect(field(phone, "quantity", "#receive")).to_have_value("12")

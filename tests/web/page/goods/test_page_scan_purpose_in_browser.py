@@ -31,7 +31,7 @@ def scan_sale(shop, number, *codes):
 
 
 def say_yes(phone):
-    phone.page.locator("#open-order input").check()
+    phone.page.locator("#open-order [type=checkbox]").check()
     phone.settle()
 
 
