@@ -7,12 +7,13 @@ Only then does it replace the old copy, so readers always see a consistent state
 
 from abc import ABC, abstractmethod
 from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import AsyncExitStack
 from datetime import UTC, datetime, timedelta
 from functools import partial
 
 import anyio
+import anyio.lowlevel
 from attrs import evolve
 
 from distinv._util.clock import monotonic_us
@@ -21,6 +22,8 @@ from distinv._util.context_manager_advice import refuses
 from distinv.api import query_builders
 from distinv.api.arguments import seconds_of
 from distinv.api.backend import backend_of, check_inventory
+from distinv.api.for_sale import FigureChanges
+from distinv.api.paging import AsyncStream
 from distinv.api.stock_copy import RECENT_ROWS, StockCopy
 from distinv.api.watching import Watch, WatchToken
 from distinv.client.client import InventoryClient
@@ -54,6 +57,7 @@ STALE_AFTER_S = 3.0
 Servers answer a watch at least once a second.
 """
 _CLIENT_ENDED = "the client of this LiveStock is closed or has failed"
+_NOT_OPEN = "this LiveStock is not open; read `for_sale` inside its `async with` block"
 _RETRY_S = 1.0
 _PAUSE_S = 0.1
 """Pause between queries once the copy has caught up, so that each response covers more changes."""
@@ -225,6 +229,7 @@ class LiveStock(LiveReads, Lifecycle):
         self._backend.require_driver()
         self._failure = None
         self._ended = False
+        stack.callback(self._wake)  # Readers of `for_sale` must notice the end.
         group = await stack.enter_async_context(anyio.create_task_group())
         stack.callback(group.cancel_scope.cancel)
         group.start_soon(self._follow)
@@ -318,6 +323,55 @@ class LiveStock(LiveReads, Lifecycle):
         await self._wait_for(latest.end, DEFAULT_TIMEOUT)
         if self.copy.position < latest.end:
             raise TimedOut("The copy of the stock has not caught up with the servers yet.")
+
+    def for_sale(
+        self, *, locations: Sequence[str] | None = None, keep: int = 0
+    ) -> AsyncIterator[dict[str, int]]:
+        """Yield the whole units that a web shop may offer, by SKU, whenever they change.
+
+        The first value has every item. Each later one has the items whose figure differs from the
+        last one yielded. A deleted item is yielded once, as 0. The iterator waits through outages,
+        and need not be closed.
+
+        Args:
+            locations: Count only these locations, instead of all.
+            keep: Number of available units to leave at each location, as a safety stock.
+
+        Raises:
+            UnknownLocation: A location does not exist when the first value is read.
+            HistoryMismatch: A restore has lost changes that the client has seen.
+            PermissionDenied: The client may not read the stock, or no longer.
+            ConfigError: The `LiveStock` or its client is not open.
+        """
+        if self._detached is None:
+            raise ConfigError(_NOT_OPEN)
+        changes = FigureChanges(locations, keep)
+
+        async def next_value() -> list[dict[str, int]]:
+            await self._wait_for_figures(changes)
+            return changes.take()
+
+        return AsyncStream(next_value)
+
+    async def _wait_for_figures(self, changes: FigureChanges) -> None:
+        """Return when `changes` has a value to take. Cancelling this loses nothing."""
+        while not self._ended:
+            if self._detached is not None and self._detached.is_closing:
+                raise ConfigError(_NOT_OPEN)
+            if changes.is_first and not self._current and self._error is None:
+                await self._next_change()  # The last known stock must not replace a newer figure.
+                continue
+            if changes.is_first:
+                for name in changes.locations or ():
+                    _check_location(self.copy, name)
+            changes.update(self.copy)
+            if changes.is_ready:
+                return
+            if changes.outdated:
+                await anyio.lowlevel.checkpoint()
+            else:
+                await self._next_change()
+        raise self._failure or ConfigError(self._why_ended)
 
     async def _wait_for(self, position: tuple[int, int], timeout: float | timedelta) -> None:
         """Return when the copy has reached a position or has failed, or after the timeout."""

@@ -6,14 +6,14 @@ from typing import Literal, TypeAlias
 
 from attrs import evolve, frozen
 
+from distinv.api.for_sale import unclaimed_units, units_for_sale
 from distinv.api.stock_copy import StockCopy
 from distinv.files.booking.stock.barcodes import CodeLookup
 from distinv.files.booking.stock.named_items import NamedItems
 from distinv.files.booking.stock.names import as_seen
-from distinv.files.export.web_shops.shop_export import Listing, ShopExport
+from distinv.files.export.web_shops.shop_export import Listing
 from distinv.files.reading.rows.missing_skus import RowName
-from distinv.inventory.protocol.kits import whole_kits
-from distinv.model import Item, Level
+from distinv.model import Item
 
 Effect: TypeAlias = Literal["off_sale", "falls", "rises"]
 type Omission = Literal["no_sku", "shared_sku", "unreadable", "unknown_item", "unknown_location"]
@@ -46,15 +46,22 @@ class Comparison:
     Every order up to the export must be booked.
 
     Args:
-        export: The web shop's export.
+        listings: The web shop's products.
         items: The catalog.
         location: The location whose stock is sent, or "" for all. If the export has several
             locations, each gets the stock of its namesake instead.
+        exported_locations: The locations that the export has.
     """
 
-    def __init__(self, export: ShopExport, items: Collection[Item], location: str) -> None:
+    def __init__(
+        self,
+        listings: Sequence[Listing],
+        items: Collection[Item],
+        location: str,
+        exported_locations: Collection[str] = ("",),
+    ) -> None:
         self.location = location
-        self._exported_locations = export.locations()
+        self._exported_locations = exported_locations
         self.has_several_locations = len(self._exported_locations) > 1
         self.changes: list[Change] = []
         self.left_out: dict[Omission, list[Listing]] = defaultdict(list)
@@ -62,11 +69,9 @@ class Comparison:
         self.short_elsewhere: dict[str, list[Listing]] = defaultdict(list)
         """The rows whose item is oversold at a location that is not sent, by that location.
         The web shop's orders, or the till's sales, may have been booked there by mistake."""
-        self._skus = _skus_by_row(export.listings, items)
+        self._skus = _skus_by_row(listings, items)
         # Untracked rows count too, because WooCommerce would update either product of a SKU.
-        self._uses = Counter(
-            (self._skus[listing.row], listing.location) for listing in export.listings
-        )
+        self._uses = Counter((self._skus[listing.row], listing.location) for listing in listings)
 
     def add(self, listing: Listing, stock: StockCopy) -> None:
         if not listing.is_tracked:
@@ -91,7 +96,7 @@ class Comparison:
         """Return the locations that are not sent, and that have sold more than they had."""
         parts = stock.items[sku].components or [sku]
         levels = [level for part in parts for level in stock.levels(part)]
-        short = {level.location for level in levels if _unclaimed_units(level) < 0}
+        short = {level.location for level in levels if unclaimed_units(level) < 0}
         return {location for location in short if not self._is_sent(location, stock)}
 
     def _is_sent(self, location: str, stock: StockCopy) -> bool:
@@ -121,7 +126,7 @@ class Comparison:
         figures = listing.figures
         assert figures is not None
         location = listing.location if self.has_several_locations else self.location
-        sellable = _whole_units(stock, stock.items[listing.sku], location)
+        sellable = units_for_sale(stock, stock.items[listing.sku], [location] if location else None)
         return Change(
             listing,
             before=max(0, figures.offered),
@@ -162,24 +167,3 @@ def _skus_by_row(listings: Sequence[Listing], items: Collection[Item]) -> dict[i
             found = named.find(code, name).skus
         skus[listing.row] = found[0] if len(found) == 1 else code
     return skus
-
-
-def _whole_units(stock: StockCopy, item: Item, location: str) -> int:
-    """Return the amount that can be sold from a location, or from all, rounded down."""
-    if item.components:
-        parts = tuple(item.components.items())
-        return whole_kits(parts, lambda part: _sellable_units(stock, part, location))
-    return int(item.from_units(_sellable_units(stock, item.sku, location)))
-
-
-def _sellable_units(stock: StockCopy, sku: str, location: str) -> int:
-    names = [location] if location else stock.locations_of(sku)
-    levels = [stock.level(sku, name) for name in names if stock.is_sellable(name)]
-    # Orders for 5 mugs at a location that has 3 will take the other 2 from another location.
-    return max(0, sum(map(_unclaimed_units, levels)))
-
-
-def _unclaimed_units(level: Level) -> int:
-    """Return the available units, or as a negative number those that sales and orders lack."""
-    claimed = level.reserved + level.committed + level.waiting
-    return level.on_hand - level.shortfall - claimed
