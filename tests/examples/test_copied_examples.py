@@ -19,6 +19,7 @@ from distinv.sync import InventoryClient, Till
 ROOT = Path(__file__).parents[2]
 EXAMPLES = ROOT / "examples"
 PROGRAMS = ["node", "async_orders", "blocking_order", "watcher", "checkout", "till", "buying"]
+PROGRAMS += ["for_sale"]
 PLUGINS = {
     "lowest_id_election": "somebody_alive and 5-0.1",
     "big_machine_election": "somebody_alive and 5-0.1",
@@ -87,6 +88,7 @@ def test_copied_programs_work_together(tmp_path: Path) -> None:
         assert output_of(again).endswith("98 lamps are left\n")
         assert output_of(blocking).endswith("f: sold\n94 plates are left\n")
         assert "ship PLATE: 94 available\n" in watcher.stdout
+        assert "'PLATE': 94" in start("for_sale").stdout.readline()
 
         assert (tmp_path / "watcher" / "watcher.token").exists()
         with InventoryClient(cluster) as client:
