@@ -13,7 +13,7 @@ from datetime import UTC, datetime, timedelta
 from functools import partial
 
 import anyio
-import anyio.lowlevel
+from anyio.lowlevel import checkpoint
 from attrs import evolve
 
 from distinv._util.clock import monotonic_us
@@ -330,8 +330,7 @@ class LiveStock(LiveReads, Lifecycle):
         """Yield the whole units that a web shop may offer, by SKU, whenever they change.
 
         The first value has every item. Each later one has the items whose figure differs from the
-        last one yielded. A deleted item is yielded once, as 0. The iterator waits through outages,
-        and need not be closed.
+        last one yielded. A deleted item is yielded once, as 0. The iterator waits through outages.
 
         Args:
             locations: Count only these locations, instead of all.
@@ -339,8 +338,7 @@ class LiveStock(LiveReads, Lifecycle):
 
         Raises:
             UnknownLocation: A location does not exist when the first value is read.
-            HistoryMismatch: A restore has lost changes that the client has seen.
-            PermissionDenied: The client may not read the stock, or no longer.
+            HistoryMismatch: The cluster was restored. Start again with a new client.
             ConfigError: The `LiveStock` or its client is not open.
         """
         if self._detached is None:
@@ -358,19 +356,16 @@ class LiveStock(LiveReads, Lifecycle):
         while not self._ended:
             if self._detached is not None and self._detached.is_closing:
                 raise ConfigError(_NOT_OPEN)
-            if changes.is_first and not self._current and self._error is None:
-                await self._next_change()  # The last known stock must not replace a newer figure.
-                continue
             if changes.is_first:
-                for name in changes.locations or ():
+                if not self._current and self._error is None:
+                    await self._next_change()  # Outdated stock must not replace a newer figure.
+                    continue
+                for name in changes.query.locations or ():
                     _check_location(self.copy, name)
             changes.update(self.copy)
             if changes.is_ready:
                 return
-            if changes.outdated:
-                await anyio.lowlevel.checkpoint()
-            else:
-                await self._next_change()
+            await (checkpoint() if changes.outdated else self._next_change())
         raise self._failure or ConfigError(self._why_ended)
 
     async def _wait_for(self, position: tuple[int, int], timeout: float | timedelta) -> None:

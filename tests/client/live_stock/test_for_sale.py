@@ -123,6 +123,15 @@ async def test_for_sale_yields_a_deleted_item_once_even_if_it_was_sold_out(clien
     await assert_silent(stream)
 
 
+async def test_for_sale_follows_a_kit_and_its_part_that_swap_roles(client, stock, stream):
+    await client.ship({"MUG": 7})
+    await client.put_item("GIFT", components={})
+    await client.put_item("MUG", components={"GIFT": 3})
+    await client.receive({"GIFT": 6})
+    await stock.catch_up()
+    assert await anext(stream) == {"GIFT": 6, "MUG": 2}
+
+
 async def test_for_sale_begins_with_an_empty_value_in_an_empty_catalog(shop):
     async with shop.client() as client, LiveStock(client) as stock:
         assert await anext(stock.for_sale()) == {}
@@ -174,10 +183,10 @@ async def test_for_sale_is_consistent_if_cancelled_amid_a_large_catalog(
 
 async def test_abandoned_for_sale_leaves_nothing_behind(stock):
     async for _figures in stock.for_sale():
-        assert len(stock.copy._readers) == 1
+        assert len(stock.copy.outdated_by_reader) == 1
         break
     gc.collect()
-    assert not stock.copy._readers
+    assert not stock.copy.outdated_by_reader
 
 
 async def test_for_sale_outlasts_an_outage_and_never_begins_with_stale_stock(
