@@ -56,7 +56,9 @@ class FigureChanges:
         if self not in stock.outdated_by_reader:  # The copy is new, or a location has changed.
             stock.outdated_by_reader[self] = self.outdated
             self.outdated |= dict.fromkeys([*stock.items, *self._taken, *self._differing])
-        for _ in range(min(len(self.outdated), _ITEMS_PER_UPDATE)):
+        for _ in range(_ITEMS_PER_UPDATE):
+            if not self.outdated:
+                break
             sku, _none = self.outdated.popitem(last=False)
             self.outdated |= self._kits_by_part.pop(sku, {})  # Current kits are added again below.
             figure = None

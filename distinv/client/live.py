@@ -13,7 +13,6 @@ from datetime import UTC, datetime, timedelta
 from functools import partial
 
 import anyio
-from anyio.lowlevel import checkpoint
 from attrs import evolve
 
 from distinv._util.clock import monotonic_us
@@ -365,7 +364,7 @@ class LiveStock(LiveReads, Lifecycle):
             changes.update(self.copy)
             if changes.is_ready:
                 return
-            await (checkpoint() if changes.outdated else self._next_change())
+            await (anyio.sleep(0) if changes.outdated else self._next_change())
         raise self._failure or ConfigError(self._why_ended)
 
     async def _wait_for(self, position: tuple[int, int], timeout: float | timedelta) -> None:

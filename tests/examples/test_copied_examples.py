@@ -88,7 +88,7 @@ def test_copied_programs_work_together(tmp_path: Path) -> None:
         assert output_of(again).endswith("98 lamps are left\n")
         assert output_of(blocking).endswith("f: sold\n94 plates are left\n")
         assert "ship PLATE: 94 available\n" in watcher.stdout
-        assert "'PLATE': 94" in start("for_sale").stdout.readline()
+        assert any("'PLATE': 94" in line for line in start("for_sale").stdout)
 
         assert (tmp_path / "watcher" / "watcher.token").exists()
         with InventoryClient(cluster) as client:

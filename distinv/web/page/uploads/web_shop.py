@@ -162,9 +162,8 @@ async def _catch_up(visit: Visit) -> None:
 
 async def _compare(visit: Visit, export: ShopExport, location: str) -> Comparison:
     items = list(visit.stock.copy.items.values())
-    comparison = await anyio.to_thread.run_sync(
-        Comparison, export.listings, items, location, export.locations()
-    )
+    arguments = export.listings, items, location, export.locations()
+    comparison = await anyio.to_thread.run_sync(Comparison, *arguments)
     # This runs on the event loop, because a thread could see a move at both of its locations.
     for listing in export.listings:
         comparison.add(listing, visit.stock.copy)
