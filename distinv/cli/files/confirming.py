@@ -13,6 +13,7 @@ from distinv.cli.files.report import show_preview
 from distinv.cli.output import say
 from distinv.errors import AnswerNeeded, InvalidRequest
 from distinv.files.booking.counts.figures import typed_answer
+from distinv.files.booking.counts.moved import LEFT_BEFORE_COUNT, MOVED
 from distinv.files.booking.counts.overwrites import FIGURES_TIME
 from distinv.files.booking.documents.rules import REPEATED_FILE, named_source
 from distinv.files.questions import QUESTIONS_SHOWN, answer
@@ -101,6 +102,10 @@ class Dialog:
             self._review.show_roles_of(report.layout)
             self._review.uses = report.column_uses
             self._attempt = _Attempt(report, report.questions, doubts=report.doubts)
+            # `--skip-errors` would leave out these orders, although a person is here to answer.
+            kinds = LEFT_BEFORE_COUNT, MOVED
+            if of_counts := [question for question in report.questions if question.kind in kinds]:
+                self._attempt = _Attempt(None, of_counts)
 
     def _needs_answer(self) -> bool:
         """Return whether the import would stop at a question that has answers."""

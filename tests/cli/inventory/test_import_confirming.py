@@ -204,3 +204,20 @@ def test_answer_that_is_not_offered_is_refused_in_one_line(file, at_terminal):
     _, shown = at_terminal("a9", "q")
     assert "There is no answer a9 now." in shown
     assert "Give a column a role" not in shown
+
+
+@pytest.mark.slow
+def test_terminal_asks_about_an_order_although_errors_are_skipped(shop, file, at_terminal):
+    def load(text, *options):
+        file.write_text(text)
+        return shop("import", str(file), *options).status
+
+    count = "sku,on_hand\nkulho,10\n", "--kind", "set", "--occurred-at", "now"
+    skipping = "--kind", "orders", "--skip-errors"
+    assert load(*count) == 0
+    assert load("reference,sku,quantity,status\nK1,kulho,3,processing\n", *skipping) == 0
+    assert load(*count) == 0
+    assert load("reference,sku,quantity,status\nK1,kulho,3,completed\n", *skipping) != 0
+    assert on_hand(shop, "kulho") == 10
+    status, shown = at_terminal("a2", "y", kind="orders", options=["--skip-errors"])
+    assert (status, on_hand(shop, "kulho")) == (0, 7), shown

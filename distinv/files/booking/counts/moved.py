@@ -69,6 +69,19 @@ Movements: TypeAlias = Callable[[], Iterable[Sequence[ImportRow]]]
 """Yields the rows that are still to be booked. Those of one order come together."""
 
 
+class UnclearOrders(Exception):
+    """Raised if only single orders need answers. The import starts again, and rejects those."""
+
+    def __init__(self, questions: Iterable[Question]) -> None:
+        self.questions: dict[str, list[Question]] = {}
+        """The questions about each order, by its reference."""
+        for question in questions:
+            reference = question.subject
+            if question.kind == MOVED:
+                reference = reference.removeprefix(RETURN_OF)
+            self.questions.setdefault(reference, []).append(question)
+
+
 async def begin_undated_sales(backend: Backend, table: Table, rows: Iterable[ImportRow]) -> None:
     """Let the span of undated sales begin where the previous import of their source has ended."""
     spans = table.dates.spans
@@ -148,7 +161,7 @@ class MovementCheck:
         """The levels of the rows that have no time, or one that the servers do not believe yet."""
 
     async def run(self, lists: EarlierLists, *, happened: bool) -> None:
-        """Raise AnswerNeeded, or InvalidRequest if no answer can make the stock right."""
+        """Raise AnswerNeeded or UnclearOrders, or InvalidRequest if no answer can help."""
         backend = self._backend
         starts_us = await backend.run_blocking(partial(self._earliest_starts, happened=happened))
         latest = await latest_counts(backend, sorted({*starts_us, *self._booked_as_now}))
@@ -245,6 +258,8 @@ class MovementCheck:
         inside: defaultdict[str, dict[LevelKey, int]] = defaultdict(dict)
         spans: dict[str, Span] = {}
         recent_us = 0
+        # An absent order has no line whose rejection would draw attention to its question.
+        may_skip = self._departures.may_skip and not self._departures.absent
         for span, counts in self._departures.absent.items():
             inside[span.name].update(counts)
             spans[span.name] = span
@@ -256,15 +271,31 @@ class MovementCheck:
             if span.contains(counted_us):
                 inside[span.name][key_of(row)] = counted_us
                 spans[span.name] = span
+                may_skip = may_skip and self._is_asked_again(written)
             elif span.end_us < counted_us:
                 lists.check_earlier_row(key_of(row), span.end_us)
                 if row.about.reference not in self._departures.reserved:
                     recent_us = max(recent_us, self._spans.booking_time_us(written) or 0)
+        if inside and may_skip:
+            raise UnclearOrders(self._questions(spans, inside))
         if inside:
             raise asking(*self._questions(spans, inside))
         wait_us = recent_us + BELIEVED_US - self._spans.now_us
         if wait_us > 0 and not happened:
             raise asking(self._too_recent(wait_us))
+
+    def _is_asked_again(self, span: Span) -> bool:
+        """Return whether a span is that of one order, and stays the same if others are booked.
+
+        A span that begins at the previous import would begin after the count next time.
+        """
+        if span.name.startswith(RETURN_OF):
+            options = self._table.options
+            return not options.returns or options.missing_orders == "unchanged"
+        if not span.name.startswith(ORDER_OF):
+            return False
+        is_reserved = span.name.removeprefix(ORDER_OF) in self._departures.reserved
+        return is_reserved or span.start_us != self._spans.undated.start_us
 
     def _questions(
         self, spans: Mapping[str, Span], inside: Mapping[str, Mapping[LevelKey, int]]

@@ -58,7 +58,7 @@ from distinv.inventory.protocol.level_key import LevelKey
 from distinv.inventory.protocol.rejections import Reason, error_of
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.layout import IGNORE, Layout
-from distinv.model import Count, Incoming, Item, Line, Location, Shortage
+from distinv.model import Count, Incoming, Item, Line, Location, Question, Shortage
 
 ShowProgress = Callable[[int, int], object]
 
@@ -113,6 +113,8 @@ class RunOptions:
     happened: bool = False
     """Whether the rows report movements, and do not ask for them."""
     upload: UploadOptions = Factory(UploadOptions)
+    unclear_orders: Mapping[str, Sequence[Question]] = Factory(dict)
+    """The orders to reject, with the questions that an earlier preview has found about them."""
 
     @property
     def has_keys(self) -> bool:

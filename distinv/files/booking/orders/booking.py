@@ -387,6 +387,7 @@ class OrderBooking:
             reserved={*self._ledger.waiting, *converted},
             absent=self.waiting_orders.unclear,
             previous_file_us=shipping.previous_file_us,
+            may_skip=self._job.skips_unclear_orders,
         )
 
     def assume_counts(self, counts: Mapping[LevelKey, LatestCount]) -> None:

@@ -44,6 +44,8 @@ class Departures(NamedTuple):
     """The spans of the waiting orders that the file lacks, with the counts inside them."""
     previous_file_us: int | None = None
     """When the source's previous file was exported, if known. See the option `returns`."""
+    may_skip: bool = False
+    """Whether an order that needs an answer is rejected, so that the others can be booked."""
 
 
 class LineDates:

@@ -101,6 +101,8 @@ class Shipping:
     @cached_property
     def previous_file_us(self) -> int | None:
         """When the source's previous file was exported, as far as its waiting orders tell."""
+        if self._table.options.missing_orders == "unchanged":
+            return None  # That file need not have listed all returns so far.
         memos = [order.memo for order in self._ledger.waiting.values()]
         times_us = [
             min(memo.seen_us, memo.listed_us)  # A count can show them later than any file.
@@ -117,6 +119,8 @@ class Shipping:
     @cached_property
     def lacks_later_orders(self) -> bool:
         """Whether an order of the source waits that was placed after all dates in the file."""
+        if self._table.options.missing_orders == "unchanged":
+            return False  # Even a fresh file lacks such orders.
         memos = [order.memo for order in self._ledger.waiting.values()]
         return any(memo.source == self.source and memo.ordered_us > self.seen_us for memo in memos)
 

@@ -146,6 +146,13 @@ class OrderImport(Import):
             questions=(*report.questions, *self.unlisted.questions()),
         )
 
+    @property
+    def skips_unclear_orders(self) -> bool:
+        """Whether a question about a count rejects only its order. The live page asks first."""
+        if self.is_attended or self.first_pass.is_unnumbered:
+            return False
+        return self._run.on_error == "skip"
+
     # --- orders ---------------------------------------------------------------------------------
 
     def references(self) -> set[str]:
@@ -253,6 +260,9 @@ class OrderImport(Import):
                 self.shipping.place(order)
                 waiting = {row.line: row for row in order.of("sold") if row.stage == WAITING}
                 self.statuses.waiting.update(map(self.statuses.judge, waiting.values()))
+                for question in self._run.unclear_orders.get(order.reference, ()):
+                    emptied = [line.row.line for line in order.emptied]
+                    self.first_pass.ask(reference, [*order.lines, *emptied], question)
                 if reference in self.tally.invalid_orders:
                     self._reject_wrong_names(order)
                     self.reject_order(order)

@@ -70,7 +70,7 @@ class WaitingOrderReview:
     async def plan_absent(self, references: Container[str]) -> None:
         """Plan the waiting orders of the file's source that are not among its references."""
         job = self._job
-        if not job.shipping.places_sales:
+        if not job.shipping.places_sales or self._choice == "unchanged":
             return
         orders = [
             order
