@@ -74,3 +74,38 @@ def test_refund_that_denies_a_booked_shipment_is_asked_about(shop, truth, left):
     for at, answers in (11, [truth]), (12, []):
         shop.at(at).load(headings, f"{woo('refunded')},", statuses=AS_SOLD, answers=answers)
         assert shop.stock() == (left, 0)
+
+
+RESTOCKED = f"{WOO},Date shipped,returned_quantity"
+
+
+@pytest.mark.parametrize("returned", [0, 1, 3])
+@pytest.mark.parametrize("earlier", [None, "", "1"])
+def test_unshipped_and_refunded_line_with_returned_units_is_released(shop, earlier, returned):
+    if earlier is not None:
+        shop.load(RESTOCKED, f"{woo('processing')},,{earlier}")
+    shop.at(10).count(MUG=19)
+    for at in 11, 12:
+        shop.at(at).load(RESTOCKED, f"{woo('refunded')},,{returned}", statuses=AS_SOLD)
+        assert shop.stock() == (19, 0)
+        shop.at(at + 0.5).count(MUG=19)
+
+
+def test_shipped_and_refunded_line_puts_back_only_its_returned_units(shop):
+    shop.load(RESTOCKED, f"{woo('processing')},,")
+    for at in 11, 12:
+        shop.at(at).load(RESTOCKED, f"{woo('refunded')},{stamp(10)},1", statuses=AS_SOLD)
+        assert shop.stock() == (18, 0)
+
+
+def test_refunded_line_of_only_returned_units_is_a_return(shop):
+    shop.load(RESTOCKED, f"{woo('completed')},{stamp(8.5)},")
+    for at in 11, 12:
+        shop.at(at).load(RESTOCKED, f"1-R,refunded,{stamp(10)},MUG,,,1", statuses=AS_SOLD)
+        assert shop.stock() == (18, 0)
+
+
+def test_refunded_line_that_has_lost_its_shipping_date_is_asked_about(shop):
+    shop.load(RESTOCKED, f"{woo('completed')},{stamp(8.5)},")
+    (question,) = shop.at(11).questions(RESTOCKED, f"{woo('refunded')},,1", statuses=AS_SOLD)
+    assert question.kind == "came_back"

@@ -33,8 +33,13 @@ class Refunds:
         verdict = self._statuses.judge(row)
         if not self._has_refunds or not verdict.is_refunded:
             return verdict
+        is_ordered = not row.column and bool(row.quantity or row.written)
+        if verdict.line.counts_returns and not is_ordered:
+            return verdict  # The line only reports a return.
         reference = row.about.reference
         if not self._shipping.says_whether_shipped(row):
+            if verdict.line.counts_returns:
+                return verdict  # The returned units say more than the status.
             is_released = self._ledger.is_cancelled(reference) or self._is_on_shelf(reference)
             if verdict.role != "sold" or not is_released:
                 return verdict
@@ -56,14 +61,14 @@ class Refunds:
             return
         if reference not in self._ledger.waiting:
             return
-        lines = [
-            row.line
-            for row in order.of("sold")
-            if self._statuses.judge(row).is_refunded
-            and not self._shipping.says_whether_shipped(row)
-        ]
-        if lines:
+        if lines := [row.line for row in order.of("sold") if self._is_unclear(row)]:
             self._first_pass.ask(reference, lines, _question(reference))
+
+    def _is_unclear(self, row: ImportRow) -> bool:
+        verdict = self._statuses.judge(row)
+        if not verdict.is_refunded or verdict.line.counts_returns:
+            return False
+        return not self._shipping.says_whether_shipped(row)
 
 
 def _question(reference: str) -> Question:

@@ -90,10 +90,8 @@ class Verdict(Struct, frozen=True, cache_hash=True):
 
     @property
     def is_refunded(self) -> bool:
-        """Whether a sale is refunded in full, and states no returned units that would say more."""
-        if self.role not in (None, "sold", "returned"):
-            return False
-        if self.line.is_negative or self.line.counts_returns:
+        """Whether a sale is refunded in full."""
+        if self.role not in (None, "sold", "returned") or self.line.is_negative:
             return False
         return any(status.is_full_refund for status in self.statuses)
 
