@@ -15,6 +15,7 @@ _NAMES = {
     "reorder_multiple": Message("order multiple"),
     "reorder_location": Message("location of the reorder point"),
     "returned_quantity": Message("returned quantity"),
+    "returned_at": Message("time of the return"),
     "received_quantity": Message("received quantity"),
     "cancelled_quantity": Message("cancelled quantity"),
     "sale_reference": Message("original order number"),

@@ -34,6 +34,7 @@ ROLE_MEANINGS = {
     "status": "whether the line counts",
     "cancelled": "marks cancelled orders",
     "returned_quantity": "units returned so far",
+    "returned_at": "when those units came back",
     "received_quantity": "units received so far",
     "cancelled_quantity": "units cancelled so far",
     "sale_reference": "order that a return is for",

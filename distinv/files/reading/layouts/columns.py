@@ -12,7 +12,7 @@ from distinv.files.questions import answer, asking
 from distinv.files.reading.layouts.places import existing_place
 from distinv.files.reading.layouts.statuses import meaning_of_flag
 from distinv.files.reading.layouts.topics import topic_of
-from distinv.files.reading.rows.columns import SEVERAL, Columns, Wanted
+from distinv.files.reading.rows.columns import RETURNED_AT, SEVERAL, Columns, Wanted
 from distinv.files.reading.rows.known_headings import (
     CHANGES,
     KNOWN,
@@ -155,8 +155,8 @@ def _may_match(heading: str, roles: Sequence[str], wanted: Wanted) -> bool:
 def _open_roles(columns: Columns) -> list[str]:
     """Return the roles that a heading alone can still give to a column."""
     settled = {role for role in columns.cells if role not in SEVERAL}
-    # Only the user extends a SKU or a name, or adds packs. Lots are found later.
-    settled |= {"variant", "name_part", "packs", "lot"}
+    # Only the user extends a SKU or a name, adds packs, or dates returns. Lots are found later.
+    settled |= {"variant", "name_part", "packs", "lot", RETURNED_AT}
     if "status" not in columns.wanted.allowed:  # `evidence` asks about a status that matters.
         settled.add("status")
     if columns.by_location:

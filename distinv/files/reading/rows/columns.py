@@ -25,6 +25,8 @@ ADDED_HEADINGS = ("problem", PART_OF)
 """The columns that a file of rejected lines has in addition to those of its source."""
 SEVERAL = ("status", "cancelled", "barcode", "name_part")
 """Columns that a file may have several of. All of them are read."""
+RETURNED_AT = "returned_at"
+"""Only the user gives this role, whatever the heading, because it spares questions about stock."""
 _MODIFIERS = {
     "changes": ("direction", "status", "pack_size", "subtract", "packs"),
     "stock": ("tracked", "untracked", "pack_size", "lot", "packs"),

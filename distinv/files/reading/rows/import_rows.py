@@ -3,7 +3,7 @@
 import json
 import re
 from collections.abc import Callable, Sequence
-from datetime import UTC, datetime
+from datetime import UTC, datetime, tzinfo
 from functools import partial
 from itertools import groupby
 from math import inf
@@ -94,6 +94,8 @@ class ImportRow(ArrayStruct, frozen=True, gc=False):
     supplier: str = ""
     due: str = ""
     """For a purchase order, the day of its delivery as written."""
+    returned_us: int = 0
+    """For an order's returned quantity, the time in the column `returned_at`, or 0."""
 
     def with_amount(self, amount: int | UnreadNumber) -> ImportRow:
         if isinstance(amount, UnreadNumber):
@@ -217,15 +219,15 @@ def _bool(row: Row, column: str) -> bool | None:
     )
 
 
-def _time(row: Row, column: str) -> datetime:
-    """Read an ISO 8601 date and time. Without an offset, it is in the local time zone."""
+def time_in(row: Row, column: str, zone: tzinfo | None = None) -> datetime:
+    """Read an ISO 8601 date and time. Without an offset, it is in `zone`, or else local."""
     value = row.values[column]
     if isinstance(value, datetime) and value.tzinfo is UTC:
         return value  # `dating` has already read this cell.
     text = str(value).strip()
     # A date alone does not say whether the movement came before that day's stocktake.
     try:
-        return parse_time(text).astimezone(UTC)
+        return parse_time(text, zone=zone).astimezone(UTC)
     except (UnclearTime, UnknownZone) as error:
         raise InvalidRequest(
             Message("{column}: {cause}", column=role_name(column), cause=text_of(error))
@@ -281,7 +283,7 @@ def _about(row: Row) -> Metadata:
     note = _text(row, "note") or ""
     occurred_at_us = None
     if "occurred_at" in values and not is_blank(values["occurred_at"]):
-        occurred_at_us = time_us_of(_time(row, "occurred_at"))
+        occurred_at_us = time_us_of(time_in(row, "occurred_at"))
     # Different orders would share a reference that was rounded to `1.2E+11`.
     if "E+" in reference and _SHORTENED.fullmatch(reference):
         raise InvalidRequest(

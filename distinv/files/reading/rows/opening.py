@@ -27,6 +27,7 @@ from distinv.files.formats.json_cells import json_rows
 from distinv.files.formats.workbook import sheets
 from distinv.files.formats.writing import unwrapped_formula
 from distinv.files.questions import answer, asking
+from distinv.files.reading.rows.columns import RETURNED_AT
 from distinv.files.reading.rows.systems import systems
 from distinv.files.reading.rows.table import Table
 from distinv.files.words import heading_of
@@ -126,7 +127,7 @@ def _recognize_export(table: Table, heading_row: CellRow, content: Content) -> N
     if not heading_row.quoted or not has_export_encoding or table.has_scans:
         return
     table.is_export = is_exported(table.headings, is_workbook=content.is_workbook)
-    common_elsewhere = {"date"} if table.kind == "orders" else {"lot", "status"}
+    common_elsewhere = {"date", RETURNED_AT} if table.kind == "orders" else {"lot", "status"}
     if table.kind == "set":
         common_elsewhere.add("supplier")
     own_headings = set(table.wanted.all) - common_elsewhere

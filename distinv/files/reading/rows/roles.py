@@ -5,7 +5,7 @@
 
 from distinv.files.formats.export_columns import COLUMNS, DETAIL_COLUMNS
 from distinv.files.formats.marked_cells import DETAILS
-from distinv.files.reading.rows.columns import Wanted
+from distinv.files.reading.rows.columns import RETURNED_AT, Wanted
 from distinv.files.reading.rows.known_headings import GROUPS
 from distinv.files.words import words_for
 
@@ -15,6 +15,7 @@ _CHANGE = ("location", "unit", "reason", "reference", "note", "occurred_at")
 _PURCHASE = ("location", "unit", "reference", "supplier", "due", "received_quantity", "status")
 _SALE = ("location", "unit", "reason", "note", "occurred_at", "date")
 ORDER_DETAILS = ("status", "cancelled", "returned_quantity", "cancelled_quantity", "sale_reference")
+_ORDER = (*_SALE, *ORDER_DETAILS, RETURNED_AT)
 REORDER_TERMS = ("reorder_up_to", "reorder_multiple", "reorder_location")
 """The roles that mean something only beside a reorder point."""
 
@@ -43,6 +44,6 @@ ROLES = {
     "expect": Wanted(("sku", "quantity"), _PURCHASE, "changes", _PURCHASE_HEADINGS),
     "adjust": Wanted(("sku", "quantity"), _CHANGE, "changes"),
     "set": Wanted(("sku", "on_hand"), (*_CHANGE, *DETAILS), "stock", _ITEM_HEADINGS),
-    "orders": Wanted(("reference", "sku", "quantity"), (*_SALE, *ORDER_DETAILS), "orders"),
+    "orders": Wanted(("reference", "sku", "quantity"), _ORDER, "orders"),
     "count": Wanted(("sku", "on_hand"), ("location", "unit", "occurred_at"), "stock"),
 }

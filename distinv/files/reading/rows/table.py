@@ -14,7 +14,14 @@ from distinv.files.formats.cells import COLUMNS_MAX, NO_ROWS, CellRow, Rows
 from distinv.files.formats.export_columns import is_exported
 from distinv.files.formats.marked_cells import settle
 from distinv.files.questions import answer, asking
-from distinv.files.reading.rows.columns import Columns, Wanted, ignore, labels_of, numbered_labels
+from distinv.files.reading.rows.columns import (
+    RETURNED_AT,
+    Columns,
+    Wanted,
+    ignore,
+    labels_of,
+    numbered_labels,
+)
 from distinv.files.reading.rows.corrections import (
     RECEIVED,
     Corrections,
@@ -455,7 +462,7 @@ class Table:
     def role_of(self, key: str) -> str | None:
         """Return the role of a JSON key, if any. Objects often omit distinv's optional keys."""
         roles = self.layout.columns
-        is_own = key in self.wanted.all and key not in roles.values()
+        is_own = key in self.wanted.all and key != RETURNED_AT and key not in roles.values()
         return roles.get(key.strip(), key if is_own else None)
 
     def inherit(self, outer: dict[str, Any]) -> dict[str, Any]:

@@ -37,11 +37,16 @@ class TakeBack(NamedTuple):
     is_put_back: bool = False
     """Whether cancelled goods come back as of now; see `restocking`."""
     span: Span | None = None
-    """For a return without a time of its own, the period since its sale."""
+    """For a return whose row has no time of its own, the period in which it has happened."""
     moved_us: int | None = None
     """The time at which such a return is booked, or None for the present."""
     adds_stock: bool = True
     """False if the goods are only recorded, being lost or in the stock; see `returned_goods`."""
+
+    @property
+    def returned_us(self) -> int:
+        """The time in the return's column `returned_at`, or 0."""
+        return self.row.returned_us if self.row else 0
 
     @property
     def changes_location(self) -> bool:

@@ -28,7 +28,7 @@ from distinv.files.booking.orders.comparing.changes import (
 from distinv.files.booking.orders.comparing.order_plan import OrderPlan
 from distinv.files.booking.orders.comparing.reserving import Reserver
 from distinv.files.booking.orders.comparing.restocking import Restocking
-from distinv.files.booking.orders.comparing.return_dates import date_returns
+from distinv.files.booking.orders.comparing.return_dates import date_returns, date_stated_returns
 from distinv.files.booking.orders.comparing.returned_goods import ReturnedGoods
 from distinv.files.booking.orders.reading.alternative_dates import AlternativeDates
 from distinv.files.booking.orders.reading.line_roles import Role
@@ -201,6 +201,7 @@ class Planner:
         self._restocking.adapt(order, plan)
         # Staff count all goods that wait, so a count since a voided shipment needs no adapting.
         self._reserver.reserve_again(plan, comparison)
+        date_stated_returns(order, plan, self._spans)
         self._returned_goods.ask_if_put_back(order, plan, comparison.booked)
         since_us = self._returned_goods.earliest_return_us(order)
         date_returns(order, plan, self._ledger, self._spans, self._import_id, since_us)
@@ -237,10 +238,7 @@ class Planner:
         plan.back += _take_back_by_status(order, booked, no_longer_sold)
         due = _due_returns(comparison, by_sku(sold_after_plan), by_sku(no_longer_sold))
         sold_lines = {row.line for row in order.of("sold")}
-        # Sorting makes the command independent of the sequence of the lines.
-        for row in sorted(
-            order.of("return"), key=lambda row: (row.sku, row.location, row.sale or "")
-        ):
+        for row in sorted(order.of("return"), key=_latest_first):
             wanted = min(row.quantity, due[row.sku])
             due[row.sku] -= wanted
             # A line such as "3 sold, 2 returned" has the time of the sale. The goods came back
@@ -295,6 +293,11 @@ class Planner:
             plan.question = _unmatched_question(
                 order, row, is_doubtful=is_doubtful, is_unnumbered=self._is_unnumbered
             )
+
+
+def _latest_first(row: ImportRow) -> tuple[str, int, str, str]:
+    """Sort returns so that those which are due come first, whatever the sequence of the lines."""
+    return row.sku, -row.returned_us, row.location, row.sale or ""
 
 
 def _plan_sale(comparison: OrderComparison) -> OrderPlan:

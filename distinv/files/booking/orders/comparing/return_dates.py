@@ -1,9 +1,10 @@
-"""Give undated returns their spans, for the checks in `counts/`."""
+"""Give returns their spans, for the checks in `counts/`."""
 
 from distinv.files.booking.orders.books.ledger import BookedOrders
 from distinv.files.booking.orders.books.take_back import PLANNED_SEQ, TakeBack
 from distinv.files.booking.orders.comparing.order_plan import OrderPlan
 from distinv.files.booking.orders.reading.order import FileOrder, earliest_time
+from distinv.files.reading.rows.import_rows import WAITING
 from distinv.files.reading.rows.spans import (
     NEW_RETURNS,
     OPEN,
@@ -13,6 +14,28 @@ from distinv.files.reading.rows.spans import (
     Spans,
     answered_span,
 )
+
+
+def date_stated_returns(order: FileOrder, plan: OrderPlan, spans: Spans) -> None:
+    """Give each return the time in its column `returned_at`, but none before that of its sale."""
+    for index, back in enumerate(plan.back):
+        if back.adds_stock and back.returned_us:
+            span = _stated_span(order, plan, back)
+            plan.back[index] = back._replace(span=span, moved_us=spans.booking_time_us(span))
+
+
+def _stated_span(order: FileOrder, plan: OrderPlan, back: TakeBack) -> Span:
+    sold_us = back.sold_us or 0
+    if back.seq == PLANNED_SEQ:
+        rows = [row for row in plan.dated_sale() if row.sku == back.sku]
+        sold_us = max(row.about.occurred_at_us or OPEN for row in rows)
+    if sold_us <= back.returned_us:
+        return Span(back.returned_us, back.returned_us)
+    left = [row for row in order.of("sold") if row.sku == back.sku and row.stage != WAITING]
+    if len({row.about.occurred for row in left}) == 1:
+        return Span(sold_us, sold_us)  # The units never left, so no count may part sale and return.
+    # The units may have come back from an earlier parcel.
+    return Span(back.returned_us, sold_us, RETURN_OF + order.reference)
 
 
 def date_returns(
@@ -28,7 +51,7 @@ def date_returns(
     The goods of an order that an earlier import has sold have not come back before `since_us`.
     """
     for index, back in enumerate(plan.back):
-        if not back.adds_stock or not _is_undated_return(back):
+        if not back.adds_stock or back.returned_us or not _is_undated_return(back):
             continue
         sale = (order.sale_of(back.row) if back.row else None) or order.reference
         if back.seq == PLANNED_SEQ:

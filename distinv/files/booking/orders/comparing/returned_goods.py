@@ -221,11 +221,12 @@ class ReturnedGoods:
         shown = self._table.dates.spans.shown
         sold_us = self._sold_us(plan, back)
         is_voided = back.is_void_in(order) and not self._restocking.is_removal(order, back)
+        is_listed = bool(back.returned_us) or self._are_returns_listed(order)
         for addition in self._additions_of(back.sku):
             is_larger = addition.units > self._voided_units[back.sku]
             if is_voided and is_larger and addition.kind == "receive":
                 continue  # So many units are a delivery.
-            if self._are_returns_listed(order) and not addition.is_return:
+            if is_listed and not addition.is_return:
                 continue
             is_booked_later = bool(back.seq) and addition.seq > (back.seq or 0)
             if addition.time_us > sold_us or (is_booked_later and addition.time_us == sold_us):

@@ -252,7 +252,7 @@ class Shipping:
                 refunded[row.sku] -= share
             if share:
                 returned = returns[row.sku]
-                if returned.line == row.line:
+                if returned.line == row.line or returned.returned_us:
                     returned = undated(returned)
                     self._table.dates.spans.record(row.line, _UNKNOWN)
                 else:

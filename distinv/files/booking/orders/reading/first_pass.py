@@ -18,14 +18,16 @@ from distinv.files.booking.jobs.spool import Spool
 from distinv.files.booking.orders.reading.daily_numbers import DailyNumber, day_for_reference
 from distinv.files.booking.orders.reading.days import day_of, with_clock
 from distinv.files.booking.orders.reading.line_roles import Place
+from distinv.files.booking.orders.reading.order import undated
 from distinv.files.booking.orders.reading.statuses import OrderStatuses
 from distinv.files.booking.report.tally import WITH_A_TOTAL, Tally
 from distinv.files.formats.cell_formats import is_blank, is_total
 from distinv.files.formats.date_spellings import latest_instant_us, tidied
 from distinv.files.reading.layouts.columns import system_of
+from distinv.files.reading.rows.columns import RETURNED_AT
 from distinv.files.reading.rows.corrections import INHERITED_CHARS
 from distinv.files.reading.rows.date_columns import cells_of, note_use, time_columns
-from distinv.files.reading.rows.import_rows import FileKind, ImportRow
+from distinv.files.reading.rows.import_rows import FileKind, ImportRow, time_in
 from distinv.files.reading.rows.row_reader import Row
 from distinv.files.reading.rows.table import Table
 from distinv.files.words import heading_of, status_key
@@ -232,7 +234,7 @@ class OrderPass(FirstPass):
             for column in totals:
                 total = self._read_row(self._total_of(row, column))
                 if total is not None:
-                    rows.append(replace(total, column=column))
+                    rows.append(self._with_return_time(replace(total, column=column), row))
         if rows and not is_blank(values.get("sale_reference")):
             return self._with_sale(rows, f"{self._prefix}{values['sale_reference']}")
         return rows
@@ -247,6 +249,19 @@ class OrderPass(FirstPass):
             # An option has dated the order. Its goods came back later, possibly after a count.
             values.pop("occurred_at", None)
         return Row(row.line, values)
+
+    def _with_return_time(self, total: ImportRow, row: Row) -> ImportRow:
+        """Give returned units the time in the column `returned_at`, instead of their order's."""
+        if total.column != "returned_quantity" or is_blank(row.values.get(RETURNED_AT)):
+            return total
+        spans = self.table.dates.spans
+        try:
+            time_us = time_us_of(time_in(row, RETURNED_AT, spans.zone))
+        except InvalidRequest as error:
+            self._reject(row, error)
+            return total
+        # The shop's clock may be ahead.
+        return replace(undated(total), returned_us=min(time_us, spans.now_us))
 
     def _with_sale(self, rows: list[ImportRow], sale: str) -> list[ImportRow]:
         """Link rows to the sale that they return, and remember to look it up in the ledger."""

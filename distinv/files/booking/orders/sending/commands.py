@@ -206,9 +206,18 @@ class OrderCommands:
         document = self.mark_of(back.row)._replace(recorded_units=recorded_units)
         if back.span is not None:  # The row's date is that of the sale.
             document = document._replace(dated_us=None)
+        if back.returned_us:
+            document = document._replace(since_us=self._since_us(order, back))
         mark = ImportMark(self.import_id, back.row.day, unlisted=unlisted, document=document)
         occurred = back.moved_us or about.occurred
         return Metadata(reason, order.reference, mark.note(about.note), occurred)
+
+    def _since_us(self, order: FileOrder, back: TakeBack) -> int | None:
+        """Return the start of a dated return's span. Only units that never left have one."""
+        sold = [row for row in order.of("sold") if row.sku == back.sku]
+        if back.moved_us == back.returned_us or not sold:
+            return None
+        return self.mark_of(sold[0]).since_us
 
     def cancelling(self, reference: str, level: LevelKey, key: str) -> Call[Accepted]:
         """Build the command that records an unsold order as cancelled, with an entry of 0 units."""

@@ -14,7 +14,13 @@ from distinv.files.reading.layouts.columns import find_columns, system_of
 from distinv.files.reading.layouts.heading_row import is_unsplit
 from distinv.files.reading.layouts.missing_columns import AS_UNNUMBERED_SALES, Candidate, could_fill
 from distinv.files.reading.layouts.topics import mentions, names_price, subject_of
-from distinv.files.reading.rows.columns import ADDED_HEADINGS, Columns, labels_of, positions_of
+from distinv.files.reading.rows.columns import (
+    ADDED_HEADINGS,
+    RETURNED_AT,
+    Columns,
+    labels_of,
+    positions_of,
+)
 from distinv.files.reading.rows.known_headings import GROUPS, matches
 from distinv.files.reading.rows.opening import HEADING_ROWS, check_one_sheet, headings_in
 from distinv.files.reading.rows.roles import REORDER_TERMS
@@ -159,7 +165,7 @@ def may_add(label: str, table: Table) -> bool:
         return False  # The repeated lines may now be the same stock on several days.
     if system_of(table.headings) and _guess_would_read(label, table):
         return False
-    roles = {*table.wanted.all, "quantity", "on_hand"}.difference(DESCRIPTIVE_ROLES)
+    roles = {*table.wanted.all, "quantity", "on_hand"}.difference(DESCRIPTIVE_ROLES, [RETURNED_AT])
     if table.kind == "set":  # A nightly list must not stop for details of its new items.
         roles -= {"supplier", *REORDER_TERMS}
     if heading_of(label) in map(heading_of, roles):
