@@ -73,13 +73,7 @@ class UnclearOrders(Exception):
     """Raised if only single orders need answers. The import starts again, and rejects those."""
 
     def __init__(self, questions: Iterable[Question]) -> None:
-        self.questions: dict[str, list[Question]] = {}
-        """The questions about each order, by its reference."""
-        for question in questions:
-            reference = question.subject
-            if question.kind == MOVED:
-                reference = reference.removeprefix(RETURN_OF)
-            self.questions.setdefault(reference, []).append(question)
+        self.questions = {question.subject: question for question in questions}
 
 
 async def begin_undated_sales(backend: Backend, table: Table, rows: Iterable[ImportRow]) -> None:

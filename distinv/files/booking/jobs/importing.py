@@ -113,8 +113,8 @@ class RunOptions:
     happened: bool = False
     """Whether the rows report movements, and do not ask for them."""
     upload: UploadOptions = Factory(UploadOptions)
-    unclear_orders: Mapping[str, Sequence[Question]] = Factory(dict)
-    """The orders to reject, with the questions that an earlier preview has found about them."""
+    unclear_orders: Mapping[str, Question] = Factory(dict)
+    """The questions, by subject, whose orders are rejected. An earlier preview has found them."""
 
     @property
     def has_keys(self) -> bool:

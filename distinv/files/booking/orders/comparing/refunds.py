@@ -61,14 +61,11 @@ class Refunds:
             return
         if reference not in self._ledger.waiting:
             return
-        if lines := [row.line for row in order.of("sold") if self._is_unclear(row)]:
-            self._first_pass.ask(reference, lines, _question(reference))
-
-    def _is_unclear(self, row: ImportRow) -> bool:
-        verdict = self._statuses.judge(row)
-        if not verdict.is_refunded or verdict.line.counts_returns:
-            return False
-        return not self._shipping.says_whether_shipped(row)
+        for row in order.of("sold"):
+            verdict = self._statuses.judge(row)
+            is_unclear = verdict.is_refunded and not verdict.line.counts_returns
+            if is_unclear and not self._shipping.says_whether_shipped(row):
+                self._first_pass.ask(reference, [row.line], _question(reference))
 
 
 def _question(reference: str) -> Question:

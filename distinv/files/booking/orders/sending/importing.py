@@ -43,6 +43,7 @@ from distinv.files.booking.stock.names import Problem
 from distinv.files.booking.stock.rights import lacking_right
 from distinv.files.questions import answer
 from distinv.files.reading.rows.import_rows import WAITING, ImportRow, Stage, key_of
+from distinv.files.reading.rows.spans import RETURN_OF
 from distinv.import_report import ImportReport
 from distinv.inventory.protocol.level_key import LevelKey
 from distinv.inventory.protocol.rules import LIMITS, is_text
@@ -260,7 +261,8 @@ class OrderImport(Import):
                 self.shipping.place(order)
                 waiting = {row.line: row for row in order.of("sold") if row.stage == WAITING}
                 self.statuses.waiting.update(map(self.statuses.judge, waiting.values()))
-                for question in self._run.unclear_orders.get(order.reference, ()):
+                subjects = order.reference, RETURN_OF + order.reference
+                for question in filter(None, map(self._run.unclear_orders.get, subjects)):
                     emptied = [line.row.line for line in order.emptied]
                     self.first_pass.ask(reference, [*order.lines, *emptied], question)
                 if reference in self.tally.invalid_orders:
