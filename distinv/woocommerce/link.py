@@ -1,0 +1,247 @@
+"""The link's rounds. A round reads orders, reads products, books, catches up, and then writes.
+
+- Nothing is booked or written before the owner has confirmed a preview for this very cluster.
+- All state in memory is a cache. After an error, the next round reads again before it writes.
+- A figure rises only if it was the same before and after the orders were read, and if no unbooked
+  order has its item.
+"""
+
+import logging
+from collections.abc import Iterable
+from contextlib import suppress
+from datetime import UTC, datetime
+from pathlib import Path
+
+import anyio
+from attrs import frozen
+
+from distinv._util.messages import Message, text_of
+from distinv.api.backend import backend_of
+from distinv.client.client import InventoryClient
+from distinv.client.live import LiveStock
+from distinv.errors import DistinvError, HistoryMismatch, InvalidRequest
+from distinv.files.export.web_shops.comparison import Change
+from distinv.model import Answer
+from distinv.woocommerce.api import Shop, ShopError
+from distinv.woocommerce.orders import Orders
+from distinv.woocommerce.products import Products, names_of
+from distinv.woocommerce.state import (
+    Confirmation,
+    Decisions,
+    LinkFiles,
+    OpenQuestion,
+    ProductName,
+    Status,
+    default_folder,
+)
+
+LOGGER = logging.getLogger("distinv.woocommerce")
+_CHECK_S = 60
+_RELOAD_S = 3600
+_PAUSE_S = 0.5
+"""The least time between two rounds, so that busy tills do not flood the web shop."""
+
+
+@frozen
+class Preview:
+    confirmation: Confirmation
+    changes: list[Change]
+    """The figures to write. They lack the orders that are not booked yet."""
+    left_out: dict[str, list[ProductName]]
+    orders: int
+    questions: list[OpenQuestion]
+
+
+class Link:
+    """Books a web shop's orders, and keeps its figures equal to what distinv can sell."""
+
+    def __init__(
+        self,
+        shop: Shop,
+        inventory: InventoryClient,
+        stock: LiveStock,
+        folder: Path | None = None,
+        interval: float = 5,
+    ) -> None:
+        self.shop = shop
+        self._inventory = inventory
+        self._stock = stock
+        self._interval = interval
+        self._cluster = backend_of(inventory).cluster_name
+        self.files = LinkFiles.of(folder or default_folder(), self._cluster, shop.url)
+        self._status: Status | None = None
+        self._session: _Session | None = None
+
+    @property
+    def status(self) -> Status:
+        """The status of this object's rounds, or else the one that another process has written."""
+        return self._status or self.files.status()
+
+    @property
+    def confirmation(self) -> Confirmation | None:
+        decisions = self.files.decisions()
+        return decisions.confirmation if decisions else None
+
+    async def preview(
+        self, source: str | None = None, location: str | None = None, start: datetime | None = None
+    ) -> Preview:
+        """Return what a confirmation would do. An argument that is None keeps its saved value."""
+        await self._stock.catch_up()
+        if saved := self.confirmation:
+            source = saved.source if source is None else source
+            location = saved.location if location is None else location
+            start = start or saved.start
+        if start is None or start.tzinfo is None or start > datetime.now(UTC):
+            raise InvalidRequest(Message("the link needs a start time in the past, with its zone"))
+        settings = Confirmation(
+            self._cluster, self._stock.copy.cluster, self.shop.url, source or "", location or "", start
+        )
+        self._check(settings)
+        products = Products(self.shop, self._stock, settings.location)
+        orders = Orders(self.shop, self._inventory, products, settings)
+        await orders.read(is_check=True)
+        await products.read(everything=True)
+        await orders.book(orders.unbooked, {}, dry_run=True)
+        products.match()
+        changes = products.changes(orders.held_units())
+        return Preview(settings, changes, products.left_out, len(orders.known), _questions(orders))
+
+    async def confirm(self, confirmation: Confirmation) -> None:
+        """Start the link with the settings of a preview. Raises InvalidRequest if it is outdated."""
+        await self._stock.catch_up()
+        self._check(confirmation)
+        if confirmation != self.confirmation:
+            self.files.save(Decisions(confirmation, datetime.now(UTC)))
+
+    def _check(self, new: Confirmation) -> None:
+        if (new.cluster_id, new.url) != (self._stock.copy.cluster, self.shop.url):
+            raise InvalidRequest(Message("this preview is outdated; make a new one"))
+        if new.location and not self._stock.copy.is_sellable(new.location):
+            raise InvalidRequest(Message("the link's location must exist, and be sellable"))
+        old = self.confirmation or new
+        if (old.source, old.location, old.start) != (new.source, new.location, new.start):
+            raise InvalidRequest(
+                Message("end the link before you change its source, location or start time")
+            )
+
+    def answer(self, question_id: str, index: int) -> None:
+        """Save the answer with this index, for the next round. Raises InvalidRequest."""
+        decisions = self.files.decisions()
+        question = next((each for each in self.status.questions if each.id == question_id), None)
+        if decisions is None or question is None or index not in range(len(question.answers)):
+            raise InvalidRequest(Message("this question is not open, or has no such answer"))
+        answer = Answer("", question.answers[index].options)
+        decisions.answers[question.topic] = answer.added_to(decisions.answers.get(question.topic, {}))
+        self.files.save(decisions)
+
+    def accept(self, products: Iterable[int]) -> None:
+        """Let the next round take the products with these ids off sale."""
+        if decisions := self.files.decisions():
+            decisions.accepted = list(products)
+            decisions.accepted_at = datetime.now(UTC)
+            self.files.save(decisions)
+
+    async def once(self) -> Status:
+        """Run one full round. Raises ShopError, DistinvError or OSError."""
+        await self._round(is_check=True)
+        return self.status
+
+    async def run(self) -> None:
+        """Run rounds until cancelled. An error is reported in the status, and delays the next."""
+        failures = 0
+        async with anyio.create_task_group() as tasks:
+            tasks.start_soon(self._report_regularly)
+            while True:
+                try:
+                    await self._round(is_check=False)
+                    failures = 0
+                    await anyio.sleep(_PAUSE_S)
+                    with anyio.move_on_after(self._interval - _PAUSE_S):
+                        await (self._session.next_sale() if self._session else anyio.sleep_forever())
+                except Exception as error:  # Not even a bug may stop the server that runs the link.
+                    if not isinstance(error, ShopError | DistinvError | OSError):
+                        LOGGER.exception("the link to %s has failed", self.shop.url)
+                    backoff_s = min(self._interval * 2**failures, _CHECK_S)
+                    failures = min(failures + 1, 10)
+                    await anyio.sleep(max(backoff_s, getattr(error, "retry_after_s", 0)))
+
+    async def _report_regularly(self) -> None:
+        while True:
+            await anyio.sleep(_CHECK_S / 2)
+            with suppress(OSError):  # The rounds report it.
+                self._report()
+
+    def _report(self) -> None:
+        status = self.status
+        status.written_at = datetime.now(UTC)
+        self.files.save(status)
+
+    async def _round(self, *, is_check: bool) -> None:
+        status = self._status = self.status
+        try:
+            decisions = self.files.decisions()
+            confirmed_at = decisions.confirmed_at if decisions else None
+            if status.confirmed_at != confirmed_at:
+                status = self._status = Status(confirmed_at=confirmed_at)
+                self._session = None
+            if decisions is not None:
+                status.awaits_confirmation = status.is_restored
+                if self._session is None:
+                    self._session = _Session(self.shop, self._inventory, self._stock, decisions, status)
+                await self._session.round(decisions, is_check=is_check)
+            status.problem = ""
+        except Exception as error:
+            if isinstance(error, HistoryMismatch):
+                status.is_restored = status.awaits_confirmation = True
+            if status.problem != str(error):
+                LOGGER.warning("the link to %s is interrupted: %s", self.shop.url, error)
+            status.problem = text_of(error)
+            raise
+        finally:
+            self._report()
+
+
+class _Session:
+    """The rounds under one confirmation."""
+
+    def __init__(
+        self,
+        shop: Shop,
+        inventory: InventoryClient,
+        stock: LiveStock,
+        decisions: Decisions,
+        status: Status,
+    ) -> None:
+        self._stock = stock
+        self._settings = decisions.confirmation
+        self._status = status
+        self._products = Products(shop, stock, self._settings.location)
+        self._orders = Orders(shop, inventory, self._products, self._settings)
+        self._orders.checked_at = status.reread_from or self._settings.start
+        self._figures: AsyncIterator[dict[str, int]] | None = None
+        self._answers = decisions.answers
+        self._checked_s = self._reloaded_s = float("-inf")
+        self._is_settling = False
+
+    async def next_sale(self) -> None:
+        """Return when the figure of a linked item has changed. Cancelling this loses nothing."""
+        location = self._settings.location
+        figures = self._figures or self._stock.for_sale(locations=[location] if location else None)
+        self._figures = figures
+        ids = self._products.ids
+        changed: list[int] = []
+        while not changed:
+            changed = [ids[sku] for sku in await anext(figures) if sku in ids]
+        self._products.outdated.update(changed)
+
+    async def _catch_up(self) -> None:
+        await self._stock.catch_up()
+        if self._stock.copy.cluster != self._settings.cluster_id:
+            raise HistoryMismatch(Message("the cluster was restored, so confirm a new preview"))
+
+    async def round(self, decisions: Decisions, *, is_check: bool) -> None:
+        pass
+
+
+def _questions(orders: Orders) -> list[OpenQuestion]:
+    return list({question.id: question for question in orders.questions.values()}.values())

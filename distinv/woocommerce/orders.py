@@ -1,0 +1,215 @@
+"""Read the web shop's orders, and let the importer book those that have changed."""
+
+import csv
+from collections import Counter
+from datetime import UTC, datetime, timedelta
+from hashlib import sha256
+from itertools import batched
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any
+
+from distinv._util.messages import Message, text_of
+from distinv.api.backend import backend_of
+from distinv.client.client import InventoryClient
+from distinv.errors import AnswerNeeded, InvalidRequest
+from distinv.files.booking.history.backorders import waiting_orders
+from distinv.files.reading.rows.missing_skus import sku_of_name
+from distinv.model import MAIN, Answer, Question
+from distinv.woocommerce.api import OPEN, OVERLAP, Order, Shop
+from distinv.woocommerce.products import Products
+from distinv.woocommerce.state import Choice, Confirmation, OpenQuestion
+
+_WIDE_OVERLAP = timedelta(hours=2)
+"""`modified_after` is an hour late if it names a time that daylight saving skips."""
+_ORDERS_PER_FILE = 100
+_OPTIONS: dict[str, Any] = {
+    "kind": "orders",
+    "happened": True,
+    "on_error": "skip",
+    "file_name": "WooCommerce",
+    "missing_orders": "unchanged",
+    "missing_skus": "name",
+    "returns": "listed",
+    "columns": {"Product name": "", "Order date": "date", "Date shipped": "occurred_at"},
+    "statuses": {"refunded": "sold"},  # Only the restocked units come back.
+    "came_back": {"voided-shipments": "yes"},  # The file is never older than the ledger.
+}
+_ABOUT_ALL_ORDERS = ("status", "ordered_units", "kit_parts")
+_RENUMBERING = {"reference_prefix", "daily_numbers", "source", "columns"}
+"""Answers with these options would book an order under a second reference."""
+_LEAVE = Choice(Message("book nothing, because I correct the stock by hand"), {"leave": True})
+_EARLY = Message("this order was completed before the start, but its goods may have come back")
+
+
+class Orders:
+    """The open and the recent orders, by reference. Booking one again changes nothing."""
+
+    def __init__(
+        self, shop: Shop, inventory: InventoryClient, products: Products, settings: Confirmation
+    ) -> None:
+        self._shop = shop
+        self._inventory = inventory
+        self._products = products
+        self._settings = settings
+        self._prefix = f"{settings.source}/" if settings.source else ""
+        self._read_at = self.checked_at = settings.start
+        self.known: dict[str, Order] = {}
+        self.unbooked: set[str] = set()
+        self.questions: dict[str, OpenQuestion] = {}
+        """The reason for each order in `unbooked` that has been tried."""
+
+    async def read(self, *, is_check: bool) -> None:
+        after = self.checked_at - _WIDE_OVERLAP if is_check else self._read_at - OVERLAP
+        listed, self._read_at = await self._shop.orders(after, is_thorough=is_check)
+        orders = {self._prefix + order.number: order for order in listed if order.line_items}
+        changed = {key for key, order in orders.items() if order != self.known.get(key)}
+        self.unbooked |= changed
+        for reference in self.questions.keys() & changed:
+            del self.questions[reference]
+        if is_check:
+            self.known = {reference: self.known[reference] for reference in self.unbooked - changed}
+            self.checked_at = self._read_at
+        self.known |= orders
+
+    def held_units(self) -> Counter[int]:
+        held: Counter[int] = Counter()
+        for order in self.known.values():
+            for line in order.line_items if order.is_held else ():
+                held[line.product] += int(line.quantity)
+        return held
+
+    async def waiting(self) -> set[str]:
+        """Return the references of this shop's orders that are reserved in distinv."""
+        orders = await waiting_orders(backend_of(self._inventory))
+        return {order.reference for order in orders if order.memo.source == self._prefix}
+
+    async def book(self, references: set[str], answers: dict[str, Any], *, dry_run: bool) -> None:
+        """Import orders. Each either leaves `unbooked`, or gets a question."""
+        waiting = await self.waiting()
+        common = Answer("", answers.get("", {})).added_to(_OPTIONS)
+        common |= {"source": self._settings.source or None, "dry_run": dry_run}
+        files: dict[str, tuple[dict[str, Any], list[str]]] = {}
+        for reference in sorted(references):
+            order = self.known[reference]
+            own = answers.get(_topic(order), {})
+            if "leave" in own:
+                self._settle(reference, None)
+            elif await self._is_early(reference, waiting):
+                self._settle(reference, self._early_question(order))
+            else:
+                options = self._options(reference, waiting)
+                options = Answer("", own).added_to(Answer("", options).added_to(common))
+                files.setdefault(repr(options), (options, []))[1].append(reference)
+        for options, group in files.values():
+            for part in batched(group, _ORDERS_PER_FILE, strict=False):
+                await self._import(part, options)
+
+    async def _is_early(self, reference: str, waiting: set[str]) -> bool:
+        """Return whether an order had left before the start, and distinv has never known it."""
+        shipped = self.known[reference].shipped
+        if shipped is None or shipped >= self._settings.start or reference in waiting:
+            return False
+        return not list(await self._inventory.ledger(reference=reference, limit=1))
+
+    def _early_question(self, order: Order) -> Question | None:
+        times = order.refund_times
+        if order.stage == "cancelled":
+            times = [order.date_modified_gmt.replace(tzinfo=UTC)]
+        is_back = any(time >= self._settings.start for time in times)
+        return Question("early", "", _EARLY) if is_back else None
+
+    def _options(self, reference: str, waiting: set[str]) -> dict[str, Any]:
+        order = self.known[reference]
+        options: dict[str, Any] = {}
+        # Lines show their product's current SKU. A rename or a deletion must take back no sale.
+        has_products = all(line.product for line in order.line_items)
+        if has_products and (order.stage in OPEN or reference in waiting):
+            options["changed_orders"] = "update"
+        times = _return_times(order)
+        if len(times) > 1:  # The API does not say which refund has restocked which units.
+            span = f"after {times[0].isoformat()}, before {times[-1]:%FT%T}.999Z"
+            options["moved"] = {f"return:{reference}": span}
+        return options
+
+    async def _import(self, references: tuple[str, ...], options: dict[str, Any]) -> None:
+        rows = [row for reference in references for row in self._rows(self.known[reference])]
+        codes = {row["sku"] or sku_of_name(row["Product name"]) for row in rows}
+        unlisted = sorted(self._products.unknown(codes))
+        problems: dict[str, Question] = {}
+        with TemporaryDirectory() as folder:
+            path = Path(folder, "orders.csv")
+            with path.open("w", encoding="utf-8", newline="") as file:
+                writer = csv.DictWriter(file, list(rows[0]), quoting=csv.QUOTE_ALL)
+                writer.writeheader()
+                writer.writerows(rows)
+            try:
+                report = await self._inventory.import_file(path, unlisted_items=unlisted, **options)
+                needs_split = report.refused > len(report.errors)
+                # The other lines of a rejected order only refer to the one with the question.
+                for line in sorted(report.errors, key=lambda line: line.question is not None):
+                    reference = self._prefix + rows[line.line - 2]["reference"]
+                    problems[reference] = line.question or Question("rejected", "", line.message)
+            except (AnswerNeeded, InvalidRequest) as error:
+                needs_split = True
+                asked = getattr(error, "questions", ())
+                problems[references[0]] = asked[0] if asked else Question("", "", text_of(error))
+        for reference in references:
+            if needs_split and len(references) > 1:  # One order's problem must stop no other.
+                await self._import((reference,), options)
+            else:
+                self._settle(reference, problems.get(reference))
+
+    def _rows(self, order: Order) -> list[dict[str, Any]]:
+        times = _return_times(order)
+        about = {
+            "reference": order.number,
+            "status": order.stage,
+            "Fulfillment status": "",
+            "Order date": order.ordered.isoformat(),
+            "Date shipped": order.shipped.isoformat() if order.shipped else "",
+            "returned_at": times[0].isoformat() if len(times) == 1 else "",
+            "location": self._settings.location or MAIN,
+        }
+        if order.stage in ("cancelled", "refunded"):  # These hide whether the parcel has left.
+            about["Fulfillment status"] = "fulfilled" if order.shipped else "unfulfilled"
+        rows = []
+        for line in order.line_items:
+            sku, name = self._products.identity(line.product) or (line.sku or "", line.name)
+            amounts = {"quantity": line.quantity, "returned_quantity": line.restocked}
+            rows.append({"sku": sku, "Product name": " ".join(name.split())} | amounts | about)
+        return rows
+
+    def _settle(self, reference: str, question: Question | None) -> None:
+        if question is None:
+            self.unbooked.discard(reference)
+            self.questions.pop(reference, None)
+            return
+        usable = [each for each in question.answers if _RENUMBERING.isdisjoint(each.options)]
+        choices = [Choice(answer.label, dict(answer.options)) for answer in usable]
+        topic = ""
+        if question.kind not in _ABOUT_ALL_ORDERS:
+            topic = _topic(self.known[reference])
+            choices.append(_LEAVE)
+        key = _digest(topic, choices)
+        self.questions[reference] = OpenQuestion(key, topic, reference, question.text, choices)
+
+
+def _return_times(order: Order) -> list[datetime]:
+    """Return the times at which the restocked units may have come back, the earliest first.
+
+    Units that were refunded before the parcel left never moved, so they must net out at that time.
+    """
+    if order.shipped is None or order.stage == "cancelled":
+        return []
+    return sorted({max(time, order.shipped) for time in order.refund_times})
+
+
+def _topic(order: Order) -> str:
+    """Identify an order's state, so that an answer does not cover its later changes."""
+    lines = [(line.product, line.quantity, line.restocked) for line in order.line_items]
+    return _digest(order.id, order.stage, order.shipped, lines)
+
+
+def _digest(*values: object) -> str:
+    return sha256(repr(values).encode()).hexdigest()[:12]

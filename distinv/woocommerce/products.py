@@ -1,0 +1,159 @@
+"""Read the web shop's products, choose their figures with `Comparison`, and write them."""
+
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterable
+from datetime import datetime
+from itertools import batched
+
+from msgspec.structs import replace
+
+from distinv.client.live import LiveStock
+from distinv.files.export.web_shops.comparison import Change, Comparison
+from distinv.files.export.web_shops.shop_export import Figures, Listing
+from distinv.woocommerce.api import OVERLAP, Product, Shop
+from distinv.woocommerce.state import ProductName
+
+_BATCH = 25
+"""WooCommerce takes 100, but a slow host may end PHP before it has saved that many."""
+
+
+class Products:
+    """The products and variations, by id. Only `match` does work for all of them."""
+
+    def __init__(self, shop: Shop, stock: LiveStock, location: str) -> None:
+        self._shop = shop
+        self._stock = stock
+        self._location = location
+        self._known: dict[int, Product] = {}
+        self._read_at: datetime | None = None
+        self._comparison = Comparison([], [], location)
+        self._held: Counter[int] = Counter()
+        self._contested: set[int] = set()
+        """The products whose last write is not known to have ended at the intended figure."""
+        self._refused: set[int] = set()
+        self.ids: dict[str, int] = {}
+        """The linked product of each item."""
+        self.outdated: set[int] = set()
+        """The products whose figures may be wrong."""
+        self.left_out: dict[str, list[ProductName]] = {}
+        self.needs_reload = True
+        """Whether a product may have been deleted, which only the full list shows."""
+
+    async def read(self, *, everything: bool) -> set[int]:
+        """Return the products that have changed since they were last read or written."""
+        after = None if everything or self._read_at is None else self._read_at - OVERLAP
+        listed, self._read_at = await self._shop.products(after)
+        products = {product.id: product for product in listed}
+        changed = {key for key, product in products.items() if product != self._known.get(key)}
+        self.outdated |= changed
+        if after is None:
+            self._known = products
+            self.needs_reload = False
+        else:
+            self.needs_reload |= not changed <= self._known.keys()  # It may replace another.
+            self._known.update(products)
+        return changed
+
+    def identity(self, key: int) -> tuple[str, str] | None:
+        """Return the SKU and the name. A variation without a SKU shows that of its parent."""
+        product = self._known.get(key)
+        if product is None:
+            return None
+        parent = self._known.get(product.parent_id)
+        if parent is None:
+            return product.sku, product.name
+        is_inherited = product.sku == parent.sku and product.manage_stock != "parent"
+        return "" if is_inherited else product.sku, f"{parent.name} - {product.name}"
+
+    def unknown(self, codes: Iterable[str]) -> list[str]:
+        return [code for code in codes if code not in self._stock.copy.items]
+
+    def _listing(self, key: int) -> Listing:
+        product = self._known[key]
+        sku, name = self.identity(key) or ("", "")
+        figure = product.stock_quantity or 0
+        held = self._held[key]
+        return Listing(
+            row=key,
+            sku=sku,
+            name=name,
+            shop_id=str(key),
+            is_identified=True,
+            location="",
+            is_tracked=product.manage_stock is True,
+            figures=Figures(figure - held, held) if isinstance(figure, int) else None,
+            has_variations="variable" in product.type,
+        )
+
+    def match(self) -> None:
+        """Find the item of each product, and mark all figures as outdated."""
+        keys = [key for key, product in self._known.items() if product.manage_stock != "parent"]
+        listings = list(map(self._listing, keys))
+        self._comparison = Comparison(listings, self._stock.copy.items.values(), self._location)
+        for listing in listings:
+            self._comparison.add(listing, self._stock.copy)
+        omitted = {**self._comparison.left_out, "refused": self._listings(self._refused)}
+        self.left_out = {reason: names_of(rows) for reason, rows in omitted.items() if rows}
+        self.ids = {sku: key for key, sku in self._comparison.skus.items()}
+        self.outdated = set(keys)
+
+    def _listings(self, keys: Iterable[int]) -> list[Listing]:
+        linked = [key for key in keys if key in self._known and key in self._comparison.skus]
+        return list(map(self._listing, sorted(linked)))
+
+    def changes(self, held: Counter[int]) -> list[Change]:
+        """Return the figures to write. Their products stay outdated until they are right."""
+        self.outdated.update(held - self._held, self._held - held)
+        self._held = held
+        changes = self._comparison.changes = []
+        for listing in self._listings(self.outdated):
+            self._comparison.add(listing, self._stock.copy)
+        self.outdated = {change.listing.row for change in changes}
+        return changes
+
+    def parts(self, key: int) -> set[str]:
+        """Return the SKUs whose stock a product takes."""
+        item = self._stock.copy.items.get(self._comparison.skus.get(key, ""))
+        return set(item.components or [item.sku]) if item else set()
+
+    def is_mass(self, ending: Collection[Change]) -> bool:
+        """Return whether so many products would sell out at once that a mistake is likely."""
+        if len(ending) < 4:
+            return False
+        on_sale = sum((product.stock_quantity or 0) > 0 for product in self._known.values())
+        return len(ending) > min(on_sale // 5, 50)
+
+    async def write(self, changes: Iterable[Change]) -> None:
+        by_parent = defaultdict(list)
+        for change in sorted(changes, key=lambda change: change.effect == "rises"):
+            by_parent[self._known[change.listing.row].parent_id].append(change)
+        for parent, group in by_parent.items():
+            for batch in batched(group, _BATCH, strict=False):
+                await self._write(parent, {change.listing.row: change.on_hand for change in batch})
+
+    async def _write(self, parent: int, figures: dict[int, int]) -> None:
+        # A difference keeps a sale that the web shop makes meanwhile. However, two links that both
+        # sent differences would overshoot forever.
+        absolute = {key: figures[key] for key in figures.keys() & self._contested}
+        differences = {
+            key: figures[key] - int(self._known[key].stock_quantity or 0)
+            for key in figures.keys() - self._contested
+        }
+        self._contested.update(figures)
+        results = await self._shop.write(parent, differences, absolute)
+        for key, figure in figures.items():
+            self.outdated.discard(key)
+            if results.get(key) is None:
+                self._refused.add(key)
+                self.needs_reload = True
+                continue
+            self._refused.discard(key)
+            self._known[key] = replace(self._known[key], stock_quantity=results[key])
+            if results[key] == figure:
+                self._contested.discard(key)
+            else:
+                self.outdated.add(key)
+
+
+def names_of(listings: Iterable[Listing]) -> list[ProductName]:
+    return [ProductName(listing.row, listing.sku, listing.name) for listing in listings]
