@@ -5,7 +5,7 @@ import re
 from base64 import b64encode
 from collections.abc import Sequence
 from contextlib import suppress
-from datetime import UTC, datetime, timezone
+from datetime import UTC, datetime, timedelta, timezone
 from email.utils import parsedate_to_datetime
 from pathlib import Path
 from typing import Any, Literal, Self
@@ -17,6 +17,8 @@ from distinv._util.messages import Message
 from distinv.errors import ConfigError
 
 OPEN = ("pending", "on-hold", "processing")
+OVERLAP = timedelta(seconds=30)
+"""A change is dated before it becomes visible, and dates have whole seconds."""
 _PAGE = 100
 _PAGE_OVERLAP = 5
 """A deletion moves the later rows forward, so that adjacent pages would skip one."""

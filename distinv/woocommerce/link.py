@@ -1,12 +1,5 @@
-"""The link's rounds. A round reads orders, reads products, books, catches up, and then writes.
+"""`Link`: the owner's decisions about a web shop, and the loop that runs its rounds."""
 
-- Nothing is booked or written before the owner has confirmed a preview for this very cluster.
-- All state in memory is a cache. After an error, the next round reads again before it writes.
-- A figure rises only if it was the same before and after the orders were read, and if no unbooked
-  order has its item.
-"""
-
-import logging
 from collections.abc import Iterable
 from contextlib import suppress
 from datetime import UTC, datetime
@@ -24,7 +17,8 @@ from distinv.files.export.web_shops.comparison import Change
 from distinv.model import Answer
 from distinv.woocommerce.api import Shop, ShopError
 from distinv.woocommerce.orders import Orders
-from distinv.woocommerce.products import Products, names_of
+from distinv.woocommerce.products import Products
+from distinv.woocommerce.rounds import CHECK_S, LOGGER, Rounds
 from distinv.woocommerce.state import (
     Confirmation,
     Decisions,
@@ -35,9 +29,6 @@ from distinv.woocommerce.state import (
     default_folder,
 )
 
-LOGGER = logging.getLogger("distinv.woocommerce")
-_CHECK_S = 60
-_RELOAD_S = 3600
 _PAUSE_S = 0.5
 """The least time between two rounds, so that busy tills do not flood the web shop."""
 
@@ -70,12 +61,12 @@ class Link:
         self._cluster = backend_of(inventory).cluster_name
         self.files = LinkFiles.of(folder or default_folder(), self._cluster, shop.url)
         self._status: Status | None = None
-        self._session: _Session | None = None
+        self._rounds: Rounds | None = None
 
     @property
     def status(self) -> Status:
         """The status of this object's rounds, or else the one that another process has written."""
-        return self._status or self.files.status()
+        return self.files.status(self._status)
 
     @property
     def confirmation(self) -> Confirmation | None:
@@ -94,17 +85,22 @@ class Link:
         if start is None or start.tzinfo is None or start > datetime.now(UTC):
             raise InvalidRequest(Message("the link needs a start time in the past, with its zone"))
         settings = Confirmation(
-            self._cluster, self._stock.copy.cluster, self.shop.url, source or "", location or "", start
+            self._cluster,
+            self._stock.copy.cluster,
+            self.shop.url,
+            source or "",
+            location or "",
+            start,
         )
         self._check(settings)
         products = Products(self.shop, self._stock, settings.location)
         orders = Orders(self.shop, self._inventory, products, settings)
         await orders.read(is_check=True)
-        await products.read(everything=True)
+        await products.reload()
         await orders.book(orders.unbooked, {}, dry_run=True)
-        products.match()
         changes = products.changes(orders.held_units())
-        return Preview(settings, changes, products.left_out, len(orders.known), _questions(orders))
+        questions = orders.open_questions()
+        return Preview(settings, changes, products.left_out, len(orders.known), questions)
 
     async def confirm(self, confirmation: Confirmation) -> None:
         """Start the link with the settings of a preview. Raises InvalidRequest if it is outdated."""
@@ -131,7 +127,9 @@ class Link:
         if decisions is None or question is None or index not in range(len(question.answers)):
             raise InvalidRequest(Message("this question is not open, or has no such answer"))
         answer = Answer("", question.answers[index].options)
-        decisions.answers[question.topic] = answer.added_to(decisions.answers.get(question.topic, {}))
+        decisions.answers[question.topic] = answer.added_to(
+            decisions.answers.get(question.topic, {})
+        )
         self.files.save(decisions)
 
     def accept(self, products: Iterable[int]) -> None:
@@ -143,7 +141,8 @@ class Link:
 
     async def once(self) -> Status:
         """Run one full round. Raises ShopError, DistinvError or OSError."""
-        await self._round(is_check=True)
+        self._rounds = None
+        await self._round()
         return self.status
 
     async def run(self) -> None:
@@ -153,42 +152,35 @@ class Link:
             tasks.start_soon(self._report_regularly)
             while True:
                 try:
-                    await self._round(is_check=False)
+                    await self._round()
                     failures = 0
                     await anyio.sleep(_PAUSE_S)
                     with anyio.move_on_after(self._interval - _PAUSE_S):
-                        await (self._session.next_sale() if self._session else anyio.sleep_forever())
+                        await (self._rounds.next_sale() if self._rounds else anyio.sleep_forever())
                 except Exception as error:  # Not even a bug may stop the server that runs the link.
                     if not isinstance(error, ShopError | DistinvError | OSError):
                         LOGGER.exception("the link to %s has failed", self.shop.url)
-                    backoff_s = min(self._interval * 2**failures, _CHECK_S)
+                    backoff_s = min(self._interval * 2**failures, CHECK_S)
                     failures = min(failures + 1, 10)
                     await anyio.sleep(max(backoff_s, getattr(error, "retry_after_s", 0)))
 
     async def _report_regularly(self) -> None:
         while True:
-            await anyio.sleep(_CHECK_S / 2)
-            with suppress(OSError):  # The rounds report it.
-                self._report()
+            await anyio.sleep(CHECK_S / 2)
+            with suppress(OSError, DistinvError):  # The rounds report these.
+                self.files.save(self.status)
 
-    def _report(self) -> None:
-        status = self.status
-        status.written_at = datetime.now(UTC)
-        self.files.save(status)
-
-    async def _round(self, *, is_check: bool) -> None:
-        status = self._status = self.status
+    async def _round(self) -> None:
+        status = self._status = self._status or Status()
         try:
             decisions = self.files.decisions()
-            confirmed_at = decisions.confirmed_at if decisions else None
-            if status.confirmed_at != confirmed_at:
-                status = self._status = Status(confirmed_at=confirmed_at)
-                self._session = None
-            if decisions is not None:
-                status.awaits_confirmation = status.is_restored
-                if self._session is None:
-                    self._session = _Session(self.shop, self._inventory, self._stock, decisions, status)
-                await self._session.round(decisions, is_check=is_check)
+            status = self._status = self.files.status(status if self._rounds else None)
+            if decisions is None:
+                self._rounds = None
+                return
+            if self._rounds is None or self._rounds.status is not status:
+                self._rounds = Rounds(self.shop, self._inventory, self._stock, decisions, status)
+            await self._rounds.run(decisions)
             status.problem = ""
         except Exception as error:
             if isinstance(error, HistoryMismatch):
@@ -198,50 +190,4 @@ class Link:
             status.problem = text_of(error)
             raise
         finally:
-            self._report()
-
-
-class _Session:
-    """The rounds under one confirmation."""
-
-    def __init__(
-        self,
-        shop: Shop,
-        inventory: InventoryClient,
-        stock: LiveStock,
-        decisions: Decisions,
-        status: Status,
-    ) -> None:
-        self._stock = stock
-        self._settings = decisions.confirmation
-        self._status = status
-        self._products = Products(shop, stock, self._settings.location)
-        self._orders = Orders(shop, inventory, self._products, self._settings)
-        self._orders.checked_at = status.reread_from or self._settings.start
-        self._figures: AsyncIterator[dict[str, int]] | None = None
-        self._answers = decisions.answers
-        self._checked_s = self._reloaded_s = float("-inf")
-        self._is_settling = False
-
-    async def next_sale(self) -> None:
-        """Return when the figure of a linked item has changed. Cancelling this loses nothing."""
-        location = self._settings.location
-        figures = self._figures or self._stock.for_sale(locations=[location] if location else None)
-        self._figures = figures
-        ids = self._products.ids
-        changed: list[int] = []
-        while not changed:
-            changed = [ids[sku] for sku in await anext(figures) if sku in ids]
-        self._products.outdated.update(changed)
-
-    async def _catch_up(self) -> None:
-        await self._stock.catch_up()
-        if self._stock.copy.cluster != self._settings.cluster_id:
-            raise HistoryMismatch(Message("the cluster was restored, so confirm a new preview"))
-
-    async def round(self, decisions: Decisions, *, is_check: bool) -> None:
-        pass
-
-
-def _questions(orders: Orders) -> list[OpenQuestion]:
-    return list({question.id: question for question in orders.questions.values()}.values())
+            self.files.save(status)

@@ -54,6 +54,7 @@ class Orders:
         self._settings = settings
         self._prefix = f"{settings.source}/" if settings.source else ""
         self._read_at = self.checked_at = settings.start
+        self._refunds: dict[int, list[datetime]] = {}
         self.known: dict[str, Order] = {}
         self.unbooked: set[str] = set()
         self.questions: dict[str, OpenQuestion] = {}
@@ -61,16 +62,26 @@ class Orders:
 
     async def read(self, *, is_check: bool) -> None:
         after = self.checked_at - _WIDE_OVERLAP if is_check else self._read_at - OVERLAP
-        listed, self._read_at = await self._shop.orders(after, is_thorough=is_check)
+        listed, read_at = await self._shop.orders(after, is_thorough=is_check)
         orders = {self._prefix + order.number: order for order in listed if order.line_items}
         changed = {key for key, order in orders.items() if order != self.known.get(key)}
+        for reference in sorted(changed):
+            order = orders[reference]
+            if any(line.restocked for line in order.line_items):
+                self._refunds[order.id] = await self._shop.refund_times(order.id)
+        self._read_at = read_at
         self.unbooked |= changed
         for reference in self.questions.keys() & changed:
             del self.questions[reference]
         if is_check:
             self.known = {reference: self.known[reference] for reference in self.unbooked - changed}
-            self.checked_at = self._read_at
+            self.checked_at = read_at
         self.known |= orders
+        for key in self._refunds.keys() - {order.id for order in self.known.values()}:
+            del self._refunds[key]
+
+    def open_questions(self) -> list[OpenQuestion]:
+        return list({question.id: question for question in self.questions.values()}.values())
 
     def held_units(self) -> Counter[int]:
         held: Counter[int] = Counter()
@@ -113,7 +124,7 @@ class Orders:
         return not list(await self._inventory.ledger(reference=reference, limit=1))
 
     def _early_question(self, order: Order) -> Question | None:
-        times = order.refund_times
+        times = self._refunds.get(order.id, [])
         if order.stage == "cancelled":
             times = [order.date_modified_gmt.replace(tzinfo=UTC)]
         is_back = any(time >= self._settings.start for time in times)
@@ -126,7 +137,7 @@ class Orders:
         has_products = all(line.product for line in order.line_items)
         if has_products and (order.stage in OPEN or reference in waiting):
             options["changed_orders"] = "update"
-        times = _return_times(order)
+        times = self._return_times(order)
         if len(times) > 1:  # The API does not say which refund has restocked which units.
             span = f"after {times[0].isoformat()}, before {times[-1]:%FT%T}.999Z"
             options["moved"] = {f"return:{reference}": span}
@@ -161,7 +172,7 @@ class Orders:
                 self._settle(reference, problems.get(reference))
 
     def _rows(self, order: Order) -> list[dict[str, Any]]:
-        times = _return_times(order)
+        times = self._return_times(order)
         about = {
             "reference": order.number,
             "status": order.stage,
@@ -194,15 +205,14 @@ class Orders:
         key = _digest(topic, choices)
         self.questions[reference] = OpenQuestion(key, topic, reference, question.text, choices)
 
+    def _return_times(self, order: Order) -> list[datetime]:
+        """Return the times at which the restocked units may have come back, the earliest first.
 
-def _return_times(order: Order) -> list[datetime]:
-    """Return the times at which the restocked units may have come back, the earliest first.
-
-    Units that were refunded before the parcel left never moved, so they must net out at that time.
-    """
-    if order.shipped is None or order.stage == "cancelled":
-        return []
-    return sorted({max(time, order.shipped) for time in order.refund_times})
+        Units that were refunded before the parcel left never moved, so they net out at that time.
+        """
+        if order.shipped is None or order.stage == "cancelled":
+            return []
+        return sorted({max(time, order.shipped) for time in self._refunds.get(order.id, ())})
 
 
 def _topic(order: Order) -> str:

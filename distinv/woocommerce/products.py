@@ -1,8 +1,8 @@
 """Read the web shop's products, choose their figures with `Comparison`, and write them."""
 
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterable
-from datetime import datetime
+from collections.abc import Iterable
+from datetime import UTC, datetime
 from itertools import batched
 
 from msgspec.structs import replace
@@ -18,14 +18,14 @@ _BATCH = 25
 
 
 class Products:
-    """The products and variations, by id. Only `match` does work for all of them."""
+    """The products and variations, by id. Only `_match` does work for all of them."""
 
     def __init__(self, shop: Shop, stock: LiveStock, location: str) -> None:
         self._shop = shop
         self._stock = stock
         self._location = location
         self._known: dict[int, Product] = {}
-        self._read_at: datetime | None = None
+        self._read_at = datetime.now(UTC)
         self._comparison = Comparison([], [], location)
         self._held: Counter[int] = Counter()
         self._contested: set[int] = set()
@@ -39,20 +39,26 @@ class Products:
         self.needs_reload = True
         """Whether a product may have been deleted, which only the full list shows."""
 
-    async def read(self, *, everything: bool) -> set[int]:
+    async def reload(self) -> None:
+        listed, self._read_at = await self._shop.products(None)
+        self._known = {product.id: product for product in listed}
+        self.needs_reload = False
+        self._match()
+
+    async def read(self, *, is_check: bool) -> set[int]:
         """Return the products that have changed since they were last read or written."""
-        after = None if everything or self._read_at is None else self._read_at - OVERLAP
-        listed, self._read_at = await self._shop.products(after)
-        products = {product.id: product for product in listed}
-        changed = {key for key, product in products.items() if product != self._known.get(key)}
-        self.outdated |= changed
-        if after is None:
-            self._known = products
-            self.needs_reload = False
-        else:
-            self.needs_reload |= not changed <= self._known.keys()  # It may replace another.
-            self._known.update(products)
-        return changed
+        listed, self._read_at = await self._shop.products(self._read_at - OVERLAP)
+        changed = {each.id: each for each in listed if each != self._known.get(each.id)}
+        is_edited = False
+        for key, new in changed.items():
+            old = self._known.get(key)
+            is_edited |= old is None or replace(old, stock_quantity=new.stock_quantity) != new
+        self._known.update(changed)
+        self.outdated.update(changed)
+        self.needs_reload |= is_edited  # Its SKU may be that of a deleted product.
+        if is_check or is_edited:
+            self._match()
+        return set(changed)
 
     def identity(self, key: int) -> tuple[str, str] | None:
         """Return the SKU and the name. A variation without a SKU shows that of its parent."""
@@ -85,7 +91,7 @@ class Products:
             has_variations="variable" in product.type,
         )
 
-    def match(self) -> None:
+    def _match(self) -> None:
         """Find the item of each product, and mark all figures as outdated."""
         keys = [key for key, product in self._known.items() if product.manage_stock != "parent"]
         listings = list(map(self._listing, keys))
@@ -98,8 +104,7 @@ class Products:
         self.outdated = set(keys)
 
     def _listings(self, keys: Iterable[int]) -> list[Listing]:
-        linked = [key for key in keys if key in self._known and key in self._comparison.skus]
-        return list(map(self._listing, sorted(linked)))
+        return [self._listing(key) for key in sorted(keys) if key in self._comparison.skus]
 
     def changes(self, held: Counter[int]) -> list[Change]:
         """Return the figures to write. Their products stay outdated until they are right."""
@@ -116,12 +121,12 @@ class Products:
         item = self._stock.copy.items.get(self._comparison.skus.get(key, ""))
         return set(item.components or [item.sku]) if item else set()
 
-    def is_mass(self, ending: Collection[Change]) -> bool:
+    def is_mass(self, ending: int) -> bool:
         """Return whether so many products would sell out at once that a mistake is likely."""
-        if len(ending) < 4:
+        if ending < 4:
             return False
         on_sale = sum((product.stock_quantity or 0) > 0 for product in self._known.values())
-        return len(ending) > min(on_sale // 5, 50)
+        return ending > min(on_sale // 5, 50)
 
     async def write(self, changes: Iterable[Change]) -> None:
         by_parent = defaultdict(list)

@@ -4,6 +4,7 @@ Each file has one writer, so that a round cannot overwrite an answer from anothe
 """
 
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from hashlib import sha256
 from pathlib import Path
@@ -80,7 +81,6 @@ class Status(Struct):
     """The products that keep their figures, by `Omission`, or under "refused"."""
     stranded: list[str] = []
     """The orders that wait in distinv, but that the web shop does not list as open."""
-    written_at: datetime | None = None
     confirmed_at: datetime | None = None
     """The confirmation to which all of this belongs."""
     reread_from: datetime | None = None
@@ -112,11 +112,15 @@ class LinkFiles:
         except DecodeError:
             raise ConfigError(f"{self.path} is damaged; delete it, and confirm again") from None
 
-    def status(self) -> Status:
-        try:
-            return json.decode(self._status_path.read_bytes(), type=Status)
-        except FileNotFoundError, DecodeError:
-            return Status()
+    def status(self, known: Status | None = None) -> Status:
+        """Return the known or the saved status, unless it belongs to an earlier confirmation."""
+        decisions = self.decisions()
+        confirmed_at = decisions.confirmed_at if decisions else None
+        with suppress(FileNotFoundError, DecodeError):
+            status = known or json.decode(self._status_path.read_bytes(), type=Status)
+            if status.confirmed_at == confirmed_at:
+                return status
+        return Status(awaits_confirmation=decisions is None, confirmed_at=confirmed_at)
 
     def save(self, value: Decisions | Status) -> None:
         is_status = isinstance(value, Status)
@@ -156,8 +160,6 @@ def _troubles(
         return
     link = f"The link to {decisions.confirmation.url}"
     status = files.status()
-    if status.confirmed_at != decisions.confirmed_at:
-        status = Status()
     if status.is_restored or cluster_id not in (0, decisions.confirmation.cluster_id):
         yield "restored", f"{link} needs a new preview, because the cluster was restored."
         return
