@@ -126,7 +126,7 @@ class _Batch(Struct):
 def checked_url(url: str) -> str:
     """Return a web shop's address without a final slash. The error omits it, as it may leak."""
     with suppress(httpx.InvalidURL):
-        if _ADDRESS.fullmatch(url):
+        if _ADDRESS.fullmatch(url) and not re.search(r"c[ks]_[0-9a-f]{20}", url):
             return str(httpx.URL(url)).rstrip("/")
     raise ConfigError("the web shop's address must be https://HOST[/PATH], without a user or query")
 
@@ -196,7 +196,7 @@ class Shop:
         body = self._secrets.sub("***", response.text).lstrip("\ufeff")
         if response.status_code != 200:
             failure = self._error(path, f"{response.status_code} {body}")
-            failure.retry_after_s = _retry_after_s(response.headers)
+            failure.retry_after_s = min(_retry_after_s(response.headers), 3600)
             raise failure
         try:
             return json.decode(body, type=kind), _time_of(response.headers.get("date", ""))
