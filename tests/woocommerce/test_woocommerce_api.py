@@ -105,7 +105,7 @@ async def test_retry_after_is_read_in_both_forms(value, seconds):
     assert (await error_after(Response(None, 429, headers))).retry_after_s == seconds
 
 
-@pytest.mark.parametrize("deleted", [0, 5, 6])
+@pytest.mark.parametrize("deleted", [0, 4, 6])
 async def test_paging_skips_no_order_while_others_are_deleted(deleted):
     web = FakeShop()
     mug = web.add_product("MUG", 0)
