@@ -100,11 +100,11 @@ class Products:
             self._comparison.add(listing, self._stock.copy)
         omitted = {**self._comparison.left_out, "refused": self._listings(self._refused)}
         self.left_out = {reason: names_of(rows) for reason, rows in omitted.items() if rows}
-        self.ids = {sku: key for key, sku in self._comparison.skus.items()}
+        self.ids = {sku: key for key, sku in self._comparison._skus.items()}
         self.outdated = set(keys)
 
     def _listings(self, keys: Iterable[int]) -> list[Listing]:
-        return [self._listing(key) for key in sorted(keys) if key in self._comparison.skus]
+        return [self._listing(key) for key in sorted(keys) if key in self._comparison._skus]
 
     def changes(self, held: Counter[int]) -> list[Change]:
         """Return the figures to write. Their products stay outdated until they are right."""
@@ -118,7 +118,7 @@ class Products:
 
     def parts(self, key: int) -> set[str]:
         """Return the SKUs whose stock a product takes."""
-        item = self._stock.copy.items.get(self._comparison.skus.get(key, ""))
+        item = self._stock.copy.items.get(self._comparison._skus.get(key, ""))
         return set(item.components or [item.sku]) if item else set()
 
     def is_mass(self, ending: int) -> bool:
