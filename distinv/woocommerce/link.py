@@ -103,7 +103,7 @@ class Link:
         return Preview(settings, changes, products.left_out, len(orders.known), questions)
 
     async def confirm(self, confirmation: Confirmation) -> None:
-        """Start the link with the settings of a preview. Raises InvalidRequest if it is outdated."""
+        """Start the link with the settings of a preview. Raises InvalidRequest."""
         await self._stock.catch_up()
         self._check(confirmation)
         if confirmation != self.confirmation:

@@ -31,7 +31,13 @@ _OPTIONS: dict[str, Any] = {
     "missing_orders": "unchanged",
     "missing_skus": "name",
     "returns": "listed",
-    "columns": {"Product name": "", "Order date": "date", "Date shipped": "occurred_at"},
+    "columns": {
+        "Product name": "",
+        "Order date": "date",
+        "Date shipped": "occurred_at",
+        "Fulfillment status": "status",
+        "returned_at": "returned_at",
+    },
     "statuses": {"refunded": "sold"},  # Only the restocked units come back.
     "came_back": {"voided-shipments": "yes"},  # The file is never older than the ledger.
 }

@@ -16,7 +16,7 @@ from distinv.client.client import InventoryClient
 from distinv.client.live import LiveStock
 from distinv.errors import HistoryMismatch
 from distinv.files.export.web_shops.comparison import Change
-from distinv.woocommerce.api import OPEN, Shop
+from distinv.woocommerce.api import Shop
 from distinv.woocommerce.orders import Orders
 from distinv.woocommerce.products import Products, names_of
 from distinv.woocommerce.state import Decisions, Status
@@ -107,8 +107,7 @@ class Rounds:
             return
         if not orders.unbooked:
             status.reread_from = orders.checked_at
-        listed = {reference for reference, order in orders.known.items() if order.stage in OPEN}
-        stranded = sorted(await orders.waiting() - listed - orders.unbooked)
+        stranded = sorted(await orders.waiting() - orders.known.keys())
         if stranded and stranded != status.stranded:
             LOGGER.warning("these orders wait only in distinv: %s", ", ".join(stranded))
         status.stranded = stranded

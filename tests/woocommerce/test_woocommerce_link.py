@@ -168,7 +168,7 @@ async def test_answer_about_a_status_covers_all_orders(world):
         world.web.place({mug: 1}, "zebra")
     (question,) = (await link.once()).questions
     options = [answer.options for answer in question.answers]
-    link.answer(question.id, options.index({"statuses": {"zebra": "waiting"}}))
+    link.answer(question.id, options.index({"statuses": {"zebra": "sold"}}))
     world.web.place({mug: 1}, "zebra")
     assert not (await link.once()).questions
     assert await level_of(world, "MUG") == (10, 3)
