@@ -2,12 +2,15 @@
 
 import csv
 from collections import Counter
+from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta
 from hashlib import sha256
 from itertools import batched
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
+
+from msgspec.structs import replace
 
 from distinv._util.messages import Message, text_of
 from distinv.api.backend import backend_of
@@ -103,41 +106,60 @@ class Orders:
 
     async def book(self, references: set[str], answers: dict[str, Any], *, dry_run: bool) -> None:
         """Import orders. Each either leaves `unbooked`, or gets a question."""
-        waiting = await self.waiting()
         common = Answer("", answers.get("", {})).added_to(_OPTIONS)
         common |= {"source": self._settings.source or None, "dry_run": dry_run}
-        files: dict[str, tuple[dict[str, Any], list[str]]] = {}
-        for reference in sorted(references):
-            order = self.known[reference]
+        orders = {reference: self.known[reference] for reference in sorted(references)}
+        # An answer about a cancelled parcel must not cover the units that a refund has restocked.
+        # These go first, as of a completed order. That is skipped once the cancellation is booked.
+        parcels = {
+            reference: replace(order, status="completed")
+            for reference, order in orders.items()
+            if order.stage == "cancelled" and order.shipped and order.id in self._refunds
+        }
+        questions = await self._book(parcels, common | {"changed_orders": "skip"}, answers)
+        rest = {reference: orders[reference] for reference in orders if reference not in questions}
+        questions |= await self._book(rest, common, answers)
+        for reference in orders.keys() - questions.keys():
+            self.unbooked.discard(reference)
+            self.questions.pop(reference, None)
+        self.questions |= questions
+
+    async def _book(
+        self, orders: dict[str, Order], common: dict[str, Any], answers: dict[str, Any]
+    ) -> dict[str, OpenQuestion]:
+        """Import the orders that need the same options together, and return the questions."""
+        waiting = await self.waiting() if orders else set()
+        problems: dict[str, Question] = {}
+        files: dict[str, tuple[dict[str, Any], list[Order]]] = {}
+        for reference, order in orders.items():
             own = answers.get(_topic(order), {})
             if "leave" in own:
-                self._settle(reference, None)
-            elif await self._is_early(reference, waiting):
-                self._settle(reference, self._early_question(order))
-            else:
-                options = self._options(reference, waiting)
-                options = Answer("", own).added_to(Answer("", options).added_to(common))
-                files.setdefault(repr(options), (options, []))[1].append(reference)
+                continue
+            if reference in waiting or not await self._is_early(reference):
+                options = Answer("", self._options(reference, order, waiting)).added_to(common)
+                options = Answer("", own).added_to(options)
+                files.setdefault(repr(options), (options, []))[1].append(order)
+            elif self._may_be_back(order):
+                problems[reference] = Question("early", "", _EARLY)
         for options, group in files.values():
             for part in batched(group, _ORDERS_PER_FILE, strict=False):
-                await self._import(part, options)
+                problems |= await self._import(part, options)
+        return {key: _open_question(key, orders[key], problems[key]) for key in problems}
 
-    async def _is_early(self, reference: str, waiting: set[str]) -> bool:
+    async def _is_early(self, reference: str) -> bool:
         """Return whether an order had left before the start, and distinv has never known it."""
         shipped = self.known[reference].shipped
-        if shipped is None or shipped >= self._settings.start or reference in waiting:
+        if shipped is None or shipped >= self._settings.start:
             return False
         return not list(await self._inventory.ledger(reference=reference, limit=1))
 
-    def _early_question(self, order: Order) -> Question | None:
+    def _may_be_back(self, order: Order) -> bool:
         times = self._refunds.get(order.id, [])
         if order.stage == "cancelled":
             times = [order.date_modified_gmt.replace(tzinfo=UTC)]
-        is_back = any(time >= self._settings.start for time in times)
-        return Question("early", "", _EARLY) if is_back else None
+        return any(time >= self._settings.start for time in times)
 
-    def _options(self, reference: str, waiting: set[str]) -> dict[str, Any]:
-        order = self.known[reference]
+    def _options(self, reference: str, order: Order, waiting: set[str]) -> dict[str, Any]:
         options: dict[str, Any] = {}
         # Lines show their product's current SKU. A rename or a deletion must take back no sale.
         has_products = all(line.product for line in order.line_items)
@@ -149,8 +171,10 @@ class Orders:
             options["moved"] = {f"return:{reference}": span}
         return options
 
-    async def _import(self, references: tuple[str, ...], options: dict[str, Any]) -> None:
-        rows = [row for reference in references for row in self._rows(self.known[reference])]
+    async def _import(
+        self, orders: Sequence[Order], options: dict[str, Any]
+    ) -> dict[str, Question]:
+        rows = [row for order in orders for row in self._rows(order)]
         codes = {row["sku"] or sku_of_name(row["Product name"]) for row in rows}
         unlisted = sorted(self._products.unknown(codes))
         problems: dict[str, Question] = {}
@@ -169,13 +193,13 @@ class Orders:
                     problems[reference] = line.question or Question("rejected", "", line.message)
             except (AnswerNeeded, InvalidRequest) as error:
                 needs_split = True
-                asked = getattr(error, "questions", ())
-                problems[references[0]] = asked[0] if asked else Question("", "", text_of(error))
-        for reference in references:
-            if needs_split and len(references) > 1:  # One order's problem must stop no other.
-                await self._import((reference,), options)
-            else:
-                self._settle(reference, problems.get(reference))
+                asked = getattr(error, "questions", ()) or [Question("", "", text_of(error))]
+                problems[self._prefix + orders[0].number] = asked[0]
+        if needs_split and len(orders) > 1:  # One order's problem must stop no other.
+            problems = {}
+            for order in orders:
+                problems |= await self._import([order], options)
+        return problems
 
     def _rows(self, order: Order) -> list[dict[str, Any]]:
         times = self._return_times(order)
@@ -197,20 +221,6 @@ class Orders:
             rows.append({"sku": sku, "Product name": " ".join(name.split())} | amounts | about)
         return rows
 
-    def _settle(self, reference: str, question: Question | None) -> None:
-        if question is None:
-            self.unbooked.discard(reference)
-            self.questions.pop(reference, None)
-            return
-        usable = [each for each in question.answers if _RENUMBERING.isdisjoint(each.options)]
-        choices = [Choice(answer.label, dict(answer.options)) for answer in usable]
-        topic = ""
-        if question.kind not in _ABOUT_ALL_ORDERS:
-            topic = _topic(self.known[reference])
-            choices.append(_LEAVE)
-        key = _digest(topic, choices)
-        self.questions[reference] = OpenQuestion(key, topic, reference, question.text, choices)
-
     def _return_times(self, order: Order) -> list[datetime]:
         """Return the times at which the restocked units may have come back, the earliest first.
 
@@ -219,6 +229,16 @@ class Orders:
         if order.shipped is None or order.stage == "cancelled":
             return []
         return sorted({max(time, order.shipped) for time in self._refunds.get(order.id, ())})
+
+
+def _open_question(reference: str, order: Order, question: Question) -> OpenQuestion:
+    usable = [answer for answer in question.answers if _RENUMBERING.isdisjoint(answer.options)]
+    choices = [Choice(answer.label, dict(answer.options)) for answer in usable]
+    topic = ""
+    if question.kind not in _ABOUT_ALL_ORDERS:
+        topic = _topic(order)
+        choices.append(_LEAVE)
+    return OpenQuestion(_digest(topic, choices), topic, reference, question.text, choices)
 
 
 def _topic(order: Order) -> str:

@@ -91,7 +91,9 @@ async def test_redirect_is_named_and_not_followed():
     assert "redirects to https://www.shop.example/wp-json/" in str(error)
 
 
-@pytest.mark.parametrize("body", [b"", b"<html>", b"{}", b"[null]", b'[{"id": 1}]', b"\xff[", b"[" * 9999])
+@pytest.mark.parametrize(
+    "body", [b"", b"<html>", b"{}", b"[null]", b'[{"id": 1}]', b"\xff[", b"[" * 9999]
+)
 async def test_malformed_response_is_a_shop_error(body):
     assert "invalid response" in str(await error_after(Response(body)))
 

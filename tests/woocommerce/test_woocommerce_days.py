@@ -11,7 +11,7 @@ import anyio
 import pytest
 
 from tests.support.sweeps import sweep
-from tests.support.woocommerce.days import Day
+from tests.support.woocommerce.days import CHECK_S, Day
 from tests.support.woocommerce.linked import linked
 
 pytestmark = [pytest.mark.anyio, pytest.mark.slow]
@@ -33,8 +33,10 @@ def totals():
 
 
 @pytest.mark.parametrize("seed", sweep(range(FIRST, FIRST + DAYS), default=1))
-async def test_link_agrees_with_the_tally_of_a_day(seed, tmp_path, totals, caplog):
-    async with linked(tmp_path, servers=3) as world, anyio.create_task_group() as tasks:
+async def test_link_agrees_with_the_tally_of_a_day(seed, tmp_path, totals, caplog, monkeypatch):
+    monkeypatch.setattr("distinv.woocommerce.rounds.CHECK_S", CHECK_S)
+    servers = 3 if seed % 4 == 0 else 1  # A lone server is killed too, and is much cheaper.
+    async with linked(tmp_path, servers) as world, anyio.create_task_group() as tasks:
         day = Day(world, tasks, seed)
         await day.run()
     assert not [record for record in caplog.records if record.exc_info]

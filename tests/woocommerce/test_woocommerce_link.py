@@ -212,6 +212,23 @@ async def test_refund_of_money_after_a_count_does_not_date_an_earlier_return(wor
     assert await level_of(world, "MUG") == (8, 0)
 
 
+@pytest.mark.parametrize("is_seen", [True, False])
+async def test_restocked_units_stay_although_the_cancelled_rest_is_not_back(world, is_seen):
+    mug = await stocked(world, "MUG")
+    link = await world.confirmed()
+    order = world.web.place({mug: 3}, "completed")
+    if is_seen:
+        await link.once()
+    await anyio.sleep(2)
+    world.web.refund(order, {mug: 1})
+    world.web.set_status(order, "cancelled")
+    await link.once()
+    choose(link, "not back")
+    for _ in range(2):
+        assert not (await link.once()).questions
+        assert await level_of(world, "MUG") == (8, 0)
+
+
 async def test_order_that_left_before_the_start_is_left_out_but_its_return_asks(world):
     mug = await stocked(world, "MUG")
     order = world.web.place({mug: 3}, "completed")

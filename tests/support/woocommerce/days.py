@@ -27,14 +27,16 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from distinv.woocommerce.state import OpenQuestion
-from tests.support.woocommerce.linked import INTERVAL_S, Linked, now
+from tests.support.woocommerce.linked import Linked, now
 
 GOODS = ["MUG", "TEA", "00417", "SHIRT-S", "SHIRT-M"]
 KITS = {"GIFT": {"MUG": 2, "TEA": 1}}
 LOCATIONS = ["main", "store"]
 WAITING = ("pending", "on-hold", "processing")
-_SPELLS = 6
-_EVENTS_PER_SPELL = 22
+CHECK_S = 8
+"""The link's minute is shortened, because an idle cluster costs processor time."""
+_SPELLS = 5
+_EVENTS_PER_SPELL = 24
 
 
 def parts_of(lines: Counter[str]) -> Counter[str]:
@@ -62,6 +64,7 @@ class Sale:
 
 class Day:
     def __init__(self, world: Linked, tasks: TaskGroup, seed: int) -> None:
+        world.interval = 1.5
         self.world = world
         self.web = world.web
         self.tasks = tasks
@@ -80,7 +83,7 @@ class Day:
 
     async def run(self) -> None:
         await self.open()
-        rush = self.random.randrange(_SPELLS)
+        rush = _SPELLS - self.random.choice([1, 1, 2])  # Each later restart rereads its orders.
         for spell in range(_SPELLS):
             self.is_stormy = self.random.random() < 0.4
             if self.random.random() < 0.5:
@@ -89,7 +92,7 @@ class Day:
                 await self.rush()
             for _ in range(_EVENTS_PER_SPELL):
                 await self.event()
-                await anyio.sleep(self.random.choice([0, 0.2, 1, 2]))
+                await anyio.sleep(self.random.choice([0, 0, 0.2, 1]))
             await self.settle()
             await self.compare()
         self.kill_link()
@@ -132,13 +135,13 @@ class Day:
     # --- faults ---------------------------------------------------------------------------------
 
     async def delay(self, request: Request) -> Response | None:
-        await anyio.sleep(self.faults.choice([0, 0.05, 0.3]))
+        await anyio.sleep(self.faults.choice([0, 0, 0, 0.2]))
         if self.is_stormy and self.faults.random() < 0.05:
-            return Response(status_code=429, headers={"retry-after": "7"})
+            return Response(status_code=429, headers={"retry-after": "2"})
         return None
 
     async def lose(self, request: Request) -> None:
-        await anyio.sleep(self.faults.choice([0, 0.05, 0.3]))
+        await anyio.sleep(self.faults.choice([0, 0, 0, 0.2]))
         if self.is_stormy and self.faults.random() < (0.4 if request.method == "POST" else 0.03):
             raise httpx.ReadTimeout("the response was lost")
 
@@ -288,7 +291,7 @@ class Day:
             sku = self.random.choice(list(sale.kept))
             sale.kept[sku] = self.random.randint(1, 4)
             self.web.edit_line(sale.id, self.products[sku], sale.kept[sku])
-            await anyio.sleep(self.random.choice([0, 10]))
+            await anyio.sleep(self.random.choice([0, 2]))
 
     async def reopen(self) -> None:
         sale = self.pick("cancelled")
@@ -306,9 +309,9 @@ class Day:
     async def rounds(self, number: int) -> None:
         for _ in range(number):
             last = self.link.status.last_good_round
-            with anyio.move_on_after(40 * INTERVAL_S) as waiting:
+            with anyio.move_on_after(300) as waiting:
                 while self.link.status.last_good_round == last:
-                    await anyio.sleep(0.5)
+                    await anyio.sleep(0.25)
             assert not waiting.cancel_called, self.link.status.problem
 
     async def settle(self) -> None:
@@ -318,7 +321,7 @@ class Day:
             self.start_link()
             await self.rounds(1)
         else:
-            await anyio.sleep(60)
+            await anyio.sleep(CHECK_S)
         for _ in range(10):
             await self.rounds(2)
             status = self.link.status
@@ -346,6 +349,9 @@ class Day:
         if {"kit_parts": "extra"} in options:
             self.questions["kit and its parts"] += 1
             return options.index({"kit_parts": "extra"})
+        if "possibly with the same goods" in question.text and is_cancelled and sale.is_back:
+            self.questions["cancelled goods after a delivery"] += 1
+            return 0
         if "came_back" in options[0] and is_cancelled and sale.has_left:
             self.questions["cancelled after shipping"] += 1
             return options.index({"came_back": {question.order: "yes" if sale.is_back else "no"}})
@@ -365,7 +371,9 @@ class Day:
 
     def figures(self, free: dict[str, int]) -> dict[str, int]:
         return {
-            sku: max(0, min(free[part] // units for part, units in parts_of(Counter([sku])).items()))
+            sku: max(
+                0, min(free[part] // units for part, units in parts_of(Counter([sku])).items())
+            )
             for sku in self.products
         }
 

@@ -18,8 +18,6 @@ from distinv.woocommerce.api import Shop
 from distinv.woocommerce.link import Link
 from tests.support.woocommerce.fake import KEY, SECRET, URL, FakeShop
 
-INTERVAL_S = 5
-
 
 def now() -> datetime:
     return datetime.fromtimestamp(driver.calendar_us() / SECOND, UTC)
@@ -35,10 +33,11 @@ class Linked:
     shop: Shop
     folder: Path
     start: datetime
+    interval: float = 5
 
     def link(self) -> Link:
         """Return a link as a new process would have it."""
-        return Link(self.shop, self.client, self.stock, self.folder, INTERVAL_S)
+        return Link(self.shop, self.client, self.stock, self.folder, self.interval)
 
     async def confirmed(self, source: str = "", location: str = "") -> Link:
         link = self.link()
@@ -50,7 +49,7 @@ class Linked:
     async def running(self, link: Link) -> AsyncIterator[Link]:
         async with anyio.create_task_group() as tasks:
             tasks.start_soon(link.run)
-            await anyio.sleep(2 * INTERVAL_S)
+            await anyio.sleep(2 * self.interval)
             yield link
             tasks.cancel_scope.cancel()
 
@@ -62,6 +61,10 @@ def _slow_heartbeats() -> config.Config:
         found.timing,
         heartbeat_us=SECOND,
         suspect_floor_us=3 * SECOND,
+        suspect_ceiling_us=4 * SECOND,
+        probe_after_us=2 * SECOND,
+        autopilot_us=10 * SECOND,
+        tick_us=SECOND,
         watchdog_us=5 * SECOND,
         quorum_us=6 * SECOND,
     )
