@@ -222,13 +222,13 @@ class Orders:
         return rows
 
     def _return_times(self, order: Order) -> list[datetime]:
-        """Return the times at which the restocked units may have come back, the earliest first.
-
-        Units that were refunded before the parcel left never moved, so they net out at that time.
-        """
-        if order.shipped is None or order.stage == "cancelled":
+        """Return the times at which the restocked units may have come back, the earliest first."""
+        times = sorted(self._refunds.get(order.id, ()))
+        if order.stage == "cancelled":
             return []
-        return sorted({max(time, order.shipped) for time in self._refunds.get(order.id, ())})
+        if order.stage in OPEN:  # The units have never left, so any of the times will do.
+            return times[:1]
+        return sorted({max(time, order.shipped or time) for time in times})
 
 
 def _open_question(reference: str, order: Order, question: Question) -> OpenQuestion:

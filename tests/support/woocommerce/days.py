@@ -7,9 +7,10 @@ The tally shares no code with distinv or the fake. These invariants hold:
    unbooked refunds of one order may need a recount, and the link asks about that order.
 2. At the same times, the web shop offers of each product exactly what the tally can sell.
 3. Once a round has followed a sale, no product is offered beyond distinv's figure, even while
-   questions are open. The exception is a mass sell-out that awaits acceptance.
-4. The link asks only about orders that were cancelled after shipping or refunded twice, and once
-   about kits.
+   questions are open. The exceptions are a mass sell-out that awaits acceptance, and units that an
+   edit or the trash has really freed, of which distinv learns at the next check.
+4. The link asks only about orders that were cancelled after shipping, reopened or refunded
+   twice, and once about kits.
 
 A count hides earlier errors, so the day compares often. The errors that it looks for are silent:
 goods that move shortly before a count, but are booked after it, or the reverse.
@@ -57,6 +58,7 @@ class Sale:
     status: str
     has_left: bool = False
     is_back: bool = False
+    is_reopened: bool = False
     refunds: int = 0
     returns: list[datetime] = Factory(list)
     """The times at which goods have come back since the last comparison."""
@@ -213,6 +215,7 @@ class Day:
         return self.random.choice(fitting[-5:]) if fitting else None
 
     async def set_status(self, sale: Sale, status: str) -> None:
+        sale.is_reopened |= sale.status in ("cancelled", "failed") and status == "processing"
         sale.status = status
         self.web.save_status(sale.id, status)
         await anyio.sleep(self.random.choice([0, 0, 0.5]))
@@ -243,6 +246,8 @@ class Day:
     def ship(self, sale: Sale) -> None:
         self.shelves[self.packing] -= parts_of(sale.kept)
         sale.has_left = True
+        if sale.returns:
+            sale.returns = [now()]  # Units that never left count as back at once.
         sale.status = "completed"
 
     async def advance(self) -> None:
@@ -271,8 +276,8 @@ class Day:
         self.web.refund(sale.id, {self.products[sku]: restocked[sku] for sku in restocked})
         sale.refunds += 1
         sale.kept -= restocked
-        if sale.has_left and restocked:
-            self.take_back(sale, restocked)
+        if restocked:
+            self.take_back(sale, restocked if sale.has_left else Counter())
         if not sale.kept or self.random.random() < 0.2:
             await self.set_status(sale, "refunded")
 
@@ -297,8 +302,6 @@ class Day:
         sale = self.pick("cancelled")
         if sale is not None and not sale.has_left:
             await self.set_status(sale, "processing")
-            if self.life is not None:  # A shipment after an unseen reopening would need an answer.
-                await self.rounds(2)
 
     async def trash(self) -> None:
         if sale := self.pick(*WAITING, "completed", "cancelled"):
@@ -349,6 +352,9 @@ class Day:
         if {"kit_parts": "extra"} in options:
             self.questions["kit and its parts"] += 1
             return options.index({"kit_parts": "extra"})
+        if {"changed_orders": "update"} in options and sale.is_reopened:
+            self.questions["reopened and shipped between two rounds"] += 1
+            return options.index({"changed_orders": "update"})
         if "possibly with the same goods" in question.text and is_cancelled and sale.is_back:
             self.questions["cancelled goods after a delivery"] += 1
             return 0
@@ -388,23 +394,31 @@ class Day:
                 free[level.sku] += level.on_hand - claimed
         excused = [product.sku for product in self.link.status.sell_out]
         figures = self.figures(free)
+        true = self.true_figures()
         for sku, offered in self.offers().items():
-            assert offered <= figures[sku] or sku in excused, (self.seed, sku)
+            assert offered <= max(figures[sku], true[sku]) or sku in excused, (self.seed, sku)
+
+    def waiting(self) -> Counter[str]:
+        return sum(
+            [parts_of(sale.kept) for sale in self.sales if sale.status in WAITING], Counter()
+        )
+
+    def true_figures(self) -> dict[str, int]:
+        free = sum([self.shelves[location] for location in self.sent], Counter()) - self.waiting()
+        return self.figures(free)
 
     async def compare(self) -> None:
-        waiting: Counter[str] = Counter()
+        waiting = self.waiting()
         for sale in self.sales:
-            sale.returns.clear()
-            if sale.status in WAITING:
-                waiting += parts_of(sale.kept)
+            if sale.has_left:
+                sale.returns.clear()
         for location in LOCATIONS:
             for sku in GOODS:
                 level = await self.world.till.level(sku, location)
                 booked = level.on_hand - level.shortfall, level.waiting + level.committed
                 true = self.shelves[location][sku], waiting[sku] if location == self.packing else 0
                 assert booked == true, (self.seed, sku, location)
-        free = {sku: sum(self.shelves[at][sku] for at in self.sent) - waiting[sku] for sku in GOODS}
-        assert self.offers() == self.figures(free), self.seed
+        assert self.offers() == self.true_figures(), self.seed
         assert not self.link.status.stranded
 
 
