@@ -98,9 +98,9 @@ class Link:
         await orders.read(is_check=True)
         await products.reload()
         await orders.book(orders.unbooked, {}, dry_run=True)
-        changes = products.changes(orders.held_units())
+        changes = await products.changes(orders.held_units())
         questions = orders.open_questions()
-        return Preview(settings, changes, products.left_out, len(orders.known), questions)
+        return Preview(settings, changes, products.left_out(), len(orders.known), questions)
 
     async def confirm(self, confirmation: Confirmation) -> None:
         """Start the link with the settings of a preview. Raises InvalidRequest."""

@@ -5,11 +5,14 @@ from collections.abc import Iterable
 from datetime import UTC, datetime
 from itertools import batched
 
+import anyio.lowlevel
+import anyio.to_thread
 from msgspec.structs import replace
 
 from distinv.client.live import LiveStock
 from distinv.files.export.web_shops.comparison import Change, Comparison
 from distinv.files.export.web_shops.shop_export import Figures, Listing
+from distinv.model import Item
 from distinv.woocommerce.api import OVERLAP, Product, Shop
 from distinv.woocommerce.state import ProductName
 
@@ -26,16 +29,17 @@ class Products:
         self._location = location
         self._known: dict[int, Product] = {}
         self._read_at = datetime.now(UTC)
+        self._items: dict[str, Item] = {}
+        """The catalog with which the products were last matched."""
         self._comparison = Comparison([], [], location)
         self._held: Counter[int] = Counter()
         self._contested: set[int] = set()
         """The products whose last write is not known to have ended at the intended figure."""
-        self._refused: set[int] = set()
         self.ids: dict[str, int] = {}
         """The linked product of each item."""
         self.outdated: set[int] = set()
         """The products whose figures may be wrong."""
-        self.left_out: dict[str, list[ProductName]] = {}
+        self._omitted: dict[int, tuple[str, Listing]] = {}
         self.needs_reload = True
         """Whether a product may have been deleted, which only the full list shows."""
 
@@ -43,7 +47,7 @@ class Products:
         listed, self._read_at = await self._shop.products(None)
         self._known = {product.id: product for product in listed}
         self.needs_reload = False
-        self._match()
+        await self._match()
 
     async def read(self, *, is_check: bool) -> set[int]:
         """Return the products that have changed since they were last read or written."""
@@ -56,8 +60,8 @@ class Products:
         self._known.update(changed)
         self.outdated.update(changed)
         self.needs_reload |= is_edited  # Its SKU may be that of a deleted product.
-        if is_check or is_edited:
-            self._match()
+        if is_edited or (is_check and self._items != self._stock.copy.items):
+            await self._match()
         return set(changed)
 
     def identity(self, key: int) -> tuple[str, str] | None:
@@ -91,30 +95,42 @@ class Products:
             has_variations="variable" in product.type,
         )
 
-    def _match(self) -> None:
+    async def _match(self) -> None:
         """Find the item of each product, and mark all figures as outdated."""
         keys = [key for key, product in self._known.items() if product.manage_stock != "parent"]
-        listings = list(map(self._listing, keys))
-        self._comparison = Comparison(listings, self._stock.copy.items.values(), self._location)
-        for listing in listings:
-            self._comparison.add(listing, self._stock.copy)
-        omitted = {**self._comparison.left_out, "refused": self._listings(self._refused)}
-        self.left_out = {reason: names_of(rows) for reason, rows in omitted.items() if rows}
+        items = dict(self._stock.copy.items)
+        # A large catalog would block the event loop, which may also run a server.
+        self._comparison = await anyio.to_thread.run_sync(
+            lambda: Comparison(list(map(self._listing, keys)), items.values(), self._location)
+        )
+        self._items = items
+        self._omitted = {}
         self.ids = {sku: key for key, sku in self._comparison._skus.items()}
         self.outdated = set(keys)
 
-    def _listings(self, keys: Iterable[int]) -> list[Listing]:
-        return [self._listing(key) for key in sorted(keys) if key in self._comparison._skus]
-
-    def changes(self, held: Counter[int]) -> list[Change]:
+    async def changes(self, held: Counter[int]) -> list[Change]:
         """Return the figures to write. Their products stay outdated until they are right."""
         self.outdated.update(held - self._held, self._held - held)
         self._held = held
-        changes = self._comparison.changes = []
-        for listing in self._listings(self.outdated):
-            self._comparison.add(listing, self._stock.copy)
-        self.outdated = {change.listing.row for change in changes}
-        return changes
+        comparison = self._comparison
+        comparison.changes = []
+        comparison.left_out.clear()
+        keys = sorted(key for key in self.outdated if key in comparison._skus)
+        for part in batched(keys, 200, strict=False):
+            await anyio.lowlevel.checkpoint()
+            for key in part:
+                self._omitted.pop(key, None)
+                comparison.add(self._listing(key), self._stock.copy)
+        for reason, listings in comparison.left_out.items():
+            self._omitted |= {listing.row: (reason, listing) for listing in listings}
+        self.outdated = {change.listing.row for change in comparison.changes}
+        return comparison.changes
+
+    def left_out(self) -> dict[str, list[ProductName]]:
+        found: dict[str, list[ProductName]] = {}
+        for reason, listing in self._omitted.values():
+            found.setdefault(reason, []).append(name_of(listing))
+        return found
 
     def parts(self, key: int) -> set[str]:
         """Return the SKUs whose stock a product takes."""
@@ -149,10 +165,9 @@ class Products:
         for key, figure in figures.items():
             self.outdated.discard(key)
             if results.get(key) is None:
-                self._refused.add(key)
+                self._omitted[key] = "refused", self._listing(key)
                 self.needs_reload = True
                 continue
-            self._refused.discard(key)
             self._known[key] = replace(self._known[key], stock_quantity=results[key])
             if results[key] == figure:
                 self._contested.discard(key)
@@ -160,5 +175,5 @@ class Products:
                 self.outdated.add(key)
 
 
-def names_of(listings: Iterable[Listing]) -> list[ProductName]:
-    return [ProductName(listing.row, listing.sku, listing.name) for listing in listings]
+def name_of(listing: Listing) -> ProductName:
+    return ProductName(listing.row, listing.sku, listing.name)

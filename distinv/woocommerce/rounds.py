@@ -18,12 +18,12 @@ from distinv.errors import HistoryMismatch
 from distinv.files.export.web_shops.comparison import Change
 from distinv.woocommerce.api import Shop
 from distinv.woocommerce.orders import Orders
-from distinv.woocommerce.products import Products, names_of
+from distinv.woocommerce.products import Products, name_of
 from distinv.woocommerce.state import Decisions, Status
 
 LOGGER = logging.getLogger("distinv.woocommerce")
 CHECK_S = 60
-"""A check reads the orders thoroughly, retries the unbooked ones, and compares every figure."""
+"""A check reads the orders thoroughly, retries the unbooked ones, and looks for edits."""
 _RELOAD_S = 3600
 
 
@@ -86,8 +86,9 @@ class Rounds:
                 await orders.book(due, decisions.answers, dry_run=False)
             await self._catch_up()
             await self._report(is_check=is_check)
-            changes = self._without_sell_out(self._safe_changes(moved))
+            changes = self._without_sell_out(await self._safe_changes(moved))
             await products.write(changes)
+            status.left_out = products.left_out()
             self._is_settling = bool(due or changes)
         if is_check:
             self._checked_s = now_s
@@ -102,7 +103,6 @@ class Rounds:
             if question not in status.questions:
                 LOGGER.warning("order %s needs an answer: %s", question.order, question.text)
         status.questions = questions
-        status.left_out = self._products.left_out
         if not is_check:
             return
         if not orders.unbooked:
@@ -112,14 +112,14 @@ class Rounds:
             LOGGER.warning("these orders wait only in distinv: %s", ", ".join(stranded))
         status.stranded = stranded
 
-    def _safe_changes(self, moved: set[int]) -> list[Change]:
+    async def _safe_changes(self, moved: set[int]) -> list[Change]:
         orders, products = self._orders, self._products
         lines = [line for key in orders.unbooked for line in orders.known[key].line_items]
         unsure = moved | {line.product for line in lines}
         unsure_parts = {sku for key in unsure for sku in products.parts(key)}
         return [
             change
-            for change in products.changes(orders.held_units())
+            for change in await products.changes(orders.held_units())
             if change.effect != "rises" or not products.parts(change.listing.row) & unsure_parts
         ]
 
@@ -132,5 +132,5 @@ class Rounds:
             waiting = {}
         if waiting and not self.status.sell_out:
             LOGGER.warning("%d products would sell out, which needs your acceptance", len(waiting))
-        self.status.sell_out = names_of(waiting.values())
+        self.status.sell_out = list(map(name_of, waiting.values()))
         return [change for change in changes if change.listing.row not in waiting]

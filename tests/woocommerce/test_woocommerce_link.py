@@ -81,6 +81,10 @@ async def test_link_is_idle_until_another_process_confirms_its_preview(world):
         await world.till.ship({"MUG": 1})
         await anyio.sleep(1)  # This is less than the interval.
         assert world.web.figure(mug) == 4
+        world.web.place({mug: 1}, "pending")
+        await anyio.sleep(6)
+        assert await level_of(world, "MUG") == (6, 3)
+        assert (world.web.figure(mug), world.web.offered(mug)) == (4, 3)
         owner.files.end()
         await anyio.sleep(10)
         await world.till.ship({"MUG": 1})
@@ -292,6 +296,25 @@ async def test_restart_finds_an_order_despite_the_hour_that_daylight_saving_skip
     assert await level_of(world, "MUG") == (7, 0)
 
 
+async def test_restart_rereads_only_from_the_last_check_without_an_unbooked_order(world):
+    mug = await stocked(world, "MUG")
+    link = await world.confirmed()
+    asked = []
+
+    async def note(request):
+        if request.url.path.endswith("orders") and "status" not in request.query_params:
+            asked.append(datetime.fromisoformat(request.query_params["modified_after"] + "Z"))
+
+    world.web.before = note
+    for days in range(1, 5):
+        world.web.clock = lambda days=days: now() + timedelta(days=days)
+        if days == 2:
+            world.web.place({mug: 1}, "zebra")
+        await world.link().once()
+    assert [(time - world.start + timedelta(hours=3)).days for time in asked] == [0, 1, 1, 1]
+    assert link.status.questions
+
+
 # --- figures ------------------------------------------------------------------------------------
 
 
@@ -381,6 +404,17 @@ async def test_deleted_product_stops_no_other_and_its_successor_is_linked(world)
         assert (world.web.figure(successor), link.status.left_out) == (9, {})
 
 
+async def test_check_links_a_new_item_and_overwrites_an_edit_in_the_web_shop(world):
+    mug = await stocked(world, "MUG")
+    cup = world.web.add_product("CUP", 4)
+    async with world.running(await world.confirmed()) as link:
+        assert list(link.status.left_out) == ["unknown_item"]
+        await world.till.put_item("CUP")
+        world.web.edit_product(mug, stock=99)
+        await anyio.sleep(60)
+        assert (world.web.figure(mug), world.web.figure(cup), link.status.left_out) == (10, 0, {})
+
+
 async def test_sale_compares_only_its_own_products(world, monkeypatch):
     mug, *_ = [await stocked(world, f"MUG{number}") for number in range(30)]
     async with world.running(await world.confirmed()):
@@ -390,7 +424,7 @@ async def test_sale_compares_only_its_own_products(world, monkeypatch):
             Products, "_listing", lambda self, key: compared.add(key) or listing(self, key)
         )
         await world.till.ship({"MUG0": 1})
-        await anyio.sleep(10)
+        await anyio.sleep(60)
     assert (compared, world.web.figure(mug)) == ({mug}, 9)
 
 

@@ -10,7 +10,7 @@ The tally shares no code with distinv or the fake. These invariants hold:
    questions are open. The exceptions are a mass sell-out that awaits acceptance, and units that an
    edit or the trash has really freed, of which distinv learns at the next check.
 4. The link asks only about orders that were cancelled after shipping, reopened or refunded
-   twice, and once about kits.
+   twice, or that left during a round, and once about kits.
 
 A count hides earlier errors, so the day compares often. The errors that it looks for are silent:
 goods that move shortly before a count, but are booked after it, or the reverse.
@@ -362,11 +362,16 @@ class Day:
             self.questions["cancelled after shipping"] += 1
             return options.index({"came_back": {question.order: "yes" if sale.is_back else "no"}})
         assert "moved" in options[0], (question, sale)
-        assert sale.refunds > 1 or (is_cancelled and sale.has_left), (question, sale)
-        self.questions["returned before or after a count"] += 1
+        times = sale.returns
+        if f"order:{question.order}" in options[0]["moved"]:
+            self.questions["shipped while it was booked as waiting"] += 1
+            times = [self.web.orders[sale.id].completed]
+        else:
+            assert sale.refunds > 1 or (is_cancelled and sale.has_left), (question, sale)
+            self.questions["returned before or after a count"] += 1
         for index, option in enumerate(options):
             for span in option.get("moved", {}).values():
-                if span != "partly" and all(_lies_in(time, span) for time in sale.returns):
+                if span != "partly" and all(_lies_in(time, span) for time in times):
                     return index
         self.questions["of these, with a recount"] += 1
         ordered = [line.name for line in self.web.orders[sale.id].lines]

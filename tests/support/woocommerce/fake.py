@@ -66,7 +66,7 @@ class FakeOrder:
 
 class FakeShop:
     def __init__(self, clock: Callable[[], datetime] = lambda: datetime.now(UTC)) -> None:
-        self._clock = clock
+        self.clock = clock
         self._ids = count(101)
         self.products: dict[int, FakeProduct] = {}
         self.orders: dict[int, FakeOrder] = {}
@@ -82,7 +82,7 @@ class FakeShop:
         """The start of the hour that daylight saving skips, if it is read as a local time."""
 
     def now(self) -> datetime:
-        return self._clock().replace(microsecond=0)
+        return self.clock().replace(microsecond=0)
 
     # --- the staff and the customers ------------------------------------------------------------
 
