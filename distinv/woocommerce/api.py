@@ -189,7 +189,10 @@ class Shop:
         try:
             response = await self._http.request(method, path, **arguments)
         except (httpx.HTTPError, httpx.InvalidURL) as error:
-            raise self._error(path, f"{type(error).__name__} {error}") from None
+            cause: BaseException = error
+            while not str(cause) and cause.__context__:  # On trio, only the innermost has a text.
+                cause = cause.__context__
+            raise self._error(path, f"{type(error).__name__} {cause}") from None
         if response.has_redirect_location:
             raise self._error(path, f"it redirects to {response.headers['location']}")
         # Some hosts echo the request, and some plugins print a byte order mark.

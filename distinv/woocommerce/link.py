@@ -14,9 +14,8 @@ from distinv.client.client import InventoryClient
 from distinv.client.live import LiveStock
 from distinv.errors import DistinvError, HistoryMismatch, InvalidRequest
 from distinv.files.export.web_shops.comparison import Change
-from distinv.model import Answer
 from distinv.woocommerce.api import Shop, ShopError
-from distinv.woocommerce.orders import Orders
+from distinv.woocommerce.orders import Orders, with_answer
 from distinv.woocommerce.products import Products
 from distinv.woocommerce.rounds import CHECK_S, LOGGER, Rounds
 from distinv.woocommerce.state import (
@@ -126,10 +125,8 @@ class Link:
         question = next((each for each in self.status.questions if each.id == question_id), None)
         if decisions is None or question is None or index not in range(len(question.answers)):
             raise InvalidRequest(Message("this question is not open, or has no such answer"))
-        answer = Answer("", question.answers[index].options)
-        decisions.answers[question.topic] = answer.added_to(
-            decisions.answers.get(question.topic, {})
-        )
+        earlier = decisions.answers.get(question.topic, {})
+        decisions.answers[question.topic] = with_answer(earlier, question.answers[index].options)
         self.files.save(decisions)
 
     def accept(self, products: Iterable[int]) -> None:

@@ -18,6 +18,7 @@ from distinv.client.client import InventoryClient
 from distinv.errors import AnswerNeeded, InvalidRequest
 from distinv.files.booking.history.backorders import waiting_orders
 from distinv.files.reading.rows.missing_skus import sku_of_name
+from distinv.files.reading.rows.spans import PARTLY
 from distinv.model import MAIN, Answer, Question
 from distinv.woocommerce.api import OPEN, OVERLAP, Order, Shop
 from distinv.woocommerce.products import Products
@@ -106,7 +107,7 @@ class Orders:
 
     async def book(self, references: set[str], answers: dict[str, Any], *, dry_run: bool) -> None:
         """Import orders. Each either leaves `unbooked`, or gets a question."""
-        common = Answer("", answers.get("", {})).added_to(_OPTIONS)
+        common = with_answer(_OPTIONS, answers.get("", {}))
         common |= {"source": self._settings.source or None, "dry_run": dry_run}
         orders = {reference: self.known[reference] for reference in sorted(references)}
         # An answer about a cancelled parcel must not cover the units that a refund has restocked.
@@ -136,8 +137,7 @@ class Orders:
             if "leave" in own:
                 continue
             if reference in waiting or not await self._is_early(reference):
-                options = Answer("", self._options(reference, order, waiting)).added_to(common)
-                options = Answer("", own).added_to(options)
+                options = with_answer(common | self._options(reference, order, waiting), own)
                 files.setdefault(repr(options), (options, []))[1].append(order)
             elif self._may_be_back(order):
                 problems[reference] = Question("early", "", _EARLY)
@@ -231,9 +231,22 @@ class Orders:
         return sorted({max(time, order.shipped or time) for time in times})
 
 
+def with_answer(options: dict[str, Any], answer: dict[str, Any]) -> dict[str, Any]:
+    """Add an answer. One such as "after the count" narrows a span, and keeps its other end."""
+    merged = Answer("", answer).added_to(options)
+    for name, side in answer.get("moved", {}).items():
+        if span := options.get("moved", {}).get(name):
+            merged["moved"][name] = f"{span}, {side}"
+    return merged
+
+
 def _open_question(reference: str, order: Order, question: Question) -> OpenQuestion:
-    usable = [answer for answer in question.answers if _RENUMBERING.isdisjoint(answer.options)]
-    choices = [Choice(answer.label, dict(answer.options)) for answer in usable]
+    choices = [
+        Choice(answer.label, dict(answer.options))
+        for answer in question.answers
+        if _RENUMBERING.isdisjoint(answer.options)
+        if PARTLY not in answer.options.get("moved", {}).values()  # It would only ask again.
+    ]
     topic = ""
     if question.kind not in _ABOUT_ALL_ORDERS:
         topic = _topic(order)

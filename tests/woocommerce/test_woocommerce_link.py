@@ -216,6 +216,20 @@ async def test_refund_of_money_after_a_count_does_not_date_an_earlier_return(wor
     assert await level_of(world, "MUG") == (8, 0)
 
 
+async def test_answer_about_one_count_keeps_the_refunds_before_a_later_count(world):
+    mug, cup = await stocked(world, "MUG"), await stocked(world, "CUP")
+    link = await world.confirmed()
+    order = world.web.place({mug: 3, cup: 3}, "completed")
+    world.web.refund(order)
+    await count(world, "MUG", 7)
+    world.web.refund(order, {mug: 1, cup: 1})
+    await count(world, "CUP", 8)
+    await link.once()
+    choose(link, "after the count")
+    assert not (await link.once()).questions
+    assert (await level_of(world, "MUG"), await level_of(world, "CUP")) == ((8, 0), (8, 0))
+
+
 @pytest.mark.parametrize("is_seen", [True, False])
 async def test_restocked_units_stay_although_the_cancelled_rest_is_not_back(world, is_seen):
     mug = await stocked(world, "MUG")

@@ -371,7 +371,7 @@ class Day:
             self.questions["returned before or after a count"] += 1
         for index, option in enumerate(options):
             for span in option.get("moved", {}).values():
-                if span != "partly" and all(_lies_in(time, span) for time in times):
+                if all(_lies_in(time, span) for time in times):
                     return index
         self.questions["of these, with a recount"] += 1
         ordered = [line.name for line in self.web.orders[sale.id].lines]
