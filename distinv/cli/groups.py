@@ -38,12 +38,14 @@ def _add_movements(commands: Commands) -> None:
 def _add_back_office(commands: Commands) -> None:
     from distinv.cli.files import commands as files
     from distinv.cli.inventory import catalog, counts, incoming, undo
+    from distinv.cli.serving import woocommerce
 
     incoming.add_to(commands)
     undo.add_to(commands)
     catalog.add_reorder_point(commands)
     counts.add_to(commands)
     files.add_to(commands)
+    woocommerce.add_to(commands)
 
 
 def _add_queries(commands: Commands) -> None:

@@ -7,12 +7,14 @@ is killed, and this process then exits.
 
 import argparse
 import json
+import logging
 import os
 import signal
 import socket
 import sys
 import time
 from collections.abc import Iterator
+from pathlib import Path
 from threading import Thread
 from typing import NamedTuple
 
@@ -20,7 +22,9 @@ import msgspec
 
 from distinv._util.concurrency.children import input_lines
 from distinv.backups.status import BackupStatus
-from distinv.cli.serving import web
+from distinv.cli.serving import web, woocommerce
+from distinv.errors import ConfigError
+from distinv.wire.key_file import load_secret
 
 STOP_TIMEOUT_S = 4.0
 """Time for a clean shutdown, after which the process is ended by force."""
@@ -31,6 +35,8 @@ class PageSettings(NamedTuple):
     """Options of `distinv web`."""
     credential: str | None
     shared_socket: str
+    link_credential: str | None
+    data_dir: str
 
 
 def share_socket(listening: socket.socket, pid: int) -> str:
@@ -75,6 +81,13 @@ def main() -> None:
     options.read_backup_status = lambda: parent.backup_status
     if settings.credential is not None:
         options.key = settings.credential.encode()
+    if settings.link_credential is not None:
+        options.link_key = load_secret(settings.link_credential.encode())
+    options.link_folder = Path(settings.data_dir)
+    try:
+        options.shop = woocommerce.shop_of(options)
+    except ConfigError as error:  # The key file has gone since the server started.
+        logging.getLogger("distinv").error("the page runs without its link: %s", error)
     with _open_socket(settings.shared_socket) as listening:
         web.serve_on(listening, options)
 

@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, 
 from contextlib import suppress
 from datetime import datetime, timedelta
 from hashlib import blake2b
-from typing import Any, Literal, TypeAlias, get_args
+from typing import TYPE_CHECKING, Any, Literal, TypeAlias, get_args
 from urllib.parse import parse_qsl, urlencode
 
 import anyio
@@ -35,6 +35,9 @@ from distinv.web.page.frame.item_names import item_or_substitute, name_of
 from distinv.web.page.frame.language import FormError, QuantityQuestioned, choose_language
 from distinv.web.page.frame.rendering import checksum_of, render_template
 from distinv.web.problems import RequestError
+
+if TYPE_CHECKING:
+    from distinv.woocommerce.link import Link
 
 LANGUAGE_COOKIE = "distinv-language"
 READ_TIMEOUT_S = 2.0
@@ -149,6 +152,11 @@ class Visit:
         if not self.admitted:
             return ""
         return f"credential {self.claims.name}" if self.claims else "anonymous"
+
+    @property
+    def web_shop_link(self) -> Link | None:
+        """The link that `--woocommerce` runs beside this page."""
+        return getattr(self.request.app.state, "web_shop_link", None)
 
     def now(self) -> datetime:
         """Return the cluster time."""

@@ -88,7 +88,8 @@ async def _overview(visit: Visit) -> Response:
     copy = visit.stock.copy
     backup_status = backups.status_of(visit)
     is_backup_overdue = backup_status is not None and backup_status.is_overdue(datetime.now(UTC))
-    visit.stop_if_unchanged(copy.position, elections, backup_status, is_backup_overdue)
+    link_waits = visit.web_shop_link and visit.web_shop_link.status.needs_somebody
+    visit.stop_if_unchanged(copy.position, elections, backup_status, is_backup_overdue, link_waits)
     chosen = await _filter(visit)
     scanned = copy.scanned(chosen.text)
     # A scan into the search field opens its item, unless the text also matches other items.
@@ -115,6 +116,7 @@ async def _overview(visit: Visit) -> Response:
         backup_problem=backups.problem_of(visit, backup_status),
         is_backup_overdue=is_backup_overdue,
         may_back_up=backups.may_back_up(visit),
+        link_waits=link_waits,
     )
 
 
