@@ -19,6 +19,7 @@ from distinv.web.page.frame.listing import ROWS, FilteredRows, Row, cooperativel
 from distinv.web.page.frame.visit import READ_TIMEOUT_S, PageRoute, Visit
 from distinv.web.page.goods.booked_rows import SIDE_EFFECTS
 from distinv.web.page.stock import backups
+from distinv.web.page.uploads import woocommerce
 
 RECENT = 10
 _SEARCH_CHARS_MAX = 100
@@ -88,7 +89,7 @@ async def _overview(visit: Visit) -> Response:
     copy = visit.stock.copy
     backup_status = backups.status_of(visit)
     is_backup_overdue = backup_status is not None and backup_status.is_overdue(datetime.now(UTC))
-    link_waits = visit.web_shop_link and visit.web_shop_link.status.needs_somebody
+    link_waits = woocommerce.needs_somebody(visit)
     visit.stop_if_unchanged(copy.position, elections, backup_status, is_backup_overdue, link_waits)
     chosen = await _filter(visit)
     scanned = copy.scanned(chosen.text)

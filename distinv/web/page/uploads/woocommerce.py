@@ -22,6 +22,16 @@ def routes() -> list[PageRoute]:
     return [PageRoute(method, "/ui/woocommerce", _view, "files") for method in ("GET", "POST")]
 
 
+def needs_somebody(visit: Visit) -> bool:
+    if visit.web_shop_link is None:
+        return False
+    try:
+        status = visit.web_shop_link.status
+    except DistinvError, OSError:  # A damaged file must not hide the stock.
+        return True
+    return status.awaits_confirmation or any([status.problem, status.questions, status.sell_out])
+
+
 async def _view(visit: Visit) -> Response:
     _, link = visit.language, visit.web_shop_link
     if link is None:
