@@ -25,6 +25,7 @@ from distinv.sync.client import borrow
 from distinv.testing import MemoryCluster
 from distinv.web import make_app
 from distinv.wire.keyring import make_credential
+from distinv.woocommerce.link import Link
 from support.web.served import served
 
 FULL_BROWSER = shutil.which("chromium") or shutil.which("google-chrome")
@@ -202,7 +203,8 @@ class BrowserShop:
         async with AsyncExitStack() as stack:
             enter = stack.enter_async_context
             self.cluster = await enter(MemoryCluster(1, key=KEY))
-            self.client = borrow(await enter(self.cluster.client(timeout=60)), self._portal)
+            self._client = await enter(self.cluster.client(timeout=60))
+            self.client = borrow(self._client, self._portal)
             web_client = await enter(self.cluster.client("web", timeout=0.5))
             stock = await enter(LiveStock(web_client))
             self._stock = stock
@@ -249,6 +251,11 @@ class BrowserShop:
         """Wait until the page knows a command."""
         # The page's own timeout is short, so that an outage ends its requests quickly.
         self._portal.call(partial(self._stock.wait, seq, timeout=60))
+
+    def link_to(self, web_shop):
+        """Give the page a link to a web shop, and return a function that runs one round."""
+        link = self._app.state.web_shop_link = Link(web_shop, self._client, self._stock)
+        return partial(self._portal.call, link.once)
 
     def phone(self, path):
         name = f"phone {len(self.phones)}"

@@ -2,11 +2,14 @@
 
 from datetime import UTC, datetime, timedelta
 
+import httpx
 import pytest
 from support.web.browser_shop import IN_BROWSER, chromium, open_shop
 from support.web.web_shops import SHOPIFY, shopify_row
+from support.woocommerce import KEY, SECRET, URL, FakeShop
 
 from distinv.web.page.frame import rendering
+from distinv.woocommerce.api import Shop
 
 pytestmark = IN_BROWSER
 
@@ -179,6 +182,24 @@ def web_shop(tour):
     tour.pause()
 
 
+def woocommerce(tour):
+    web = FakeShop()
+    vase = web.add_product("VASE", 9)
+    order = web.place({vase: 1}, "completed")
+    web.orders[order].completed = datetime(2020, 1, 1, tzinfo=UTC)
+    web.refund(order, {vase: 1})
+    run_round = tour.shop.link_to(Shop(URL, transport=httpx.ASGITransport(web)))
+    tour.open("/ui/woocommerce")
+    tour.pause()
+    tour.phone.enter("arrived_at", "2020-07-01T08:00")
+    tour.press("Show the preview")
+    tour.pause()
+    tour.press("Start the link")
+    run_round()
+    tour.open("/ui/woocommerce")
+    tour.pause(f"Order {order} is not booked yet")
+
+
 def late_counts(tour):
     question = "Did the count include these goods?"
     tour.client.put_item("PAN")
@@ -200,8 +221,11 @@ def late_counts(tour):
     tour.pause(question)
 
 
-def test_live_updates_keep_the_questions_and_input_of_every_template(tour):
-    for scene in plain_views, offers, uploads, late_counts, web_shop:
+def test_live_updates_keep_the_questions_and_input_of_every_template(tour, monkeypatch, tmp_path):
+    monkeypatch.setenv("WOOCOMMERCE_KEY", KEY)
+    monkeypatch.setenv("WOOCOMMERCE_SECRET", SECRET)
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
+    for scene in plain_views, offers, uploads, late_counts, web_shop, woocommerce:
         scene(tour)
     unreached = set(rendering._TEMPLATES.list_templates()) - tour.checked
     assert not unreached, "Add a scene that pauses in each of these templates."
