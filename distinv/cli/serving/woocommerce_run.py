@@ -35,15 +35,9 @@ async def run_link(options: argparse.Namespace, client: InventoryClient) -> int:
 
 
 async def _act(options: argparse.Namespace, link: Link) -> None:
-    if options.end:
-        link.files.end()
-    elif options.answer:
-        link.answer(options.answer[0], count(options.answer[1]) - 1)
-    elif options.accept:
-        products = [product.id for product in link.status.sell_out]
-        if len(products) != options.accept:
-            raise ConfigError(f"{len(products)} products would sell out now; see --status")
-        link.accept(products)
+    if options.end or options.answer or options.accept:
+        _decide(options, link)
+        show_lines(options, {"saved": True}, "saved; a running link follows within seconds")
     elif options.preview:
         await _show_preview(options, link)
     elif options.confirm:
@@ -57,6 +51,19 @@ async def _act(options: argparse.Namespace, link: Link) -> None:
             await link.run()
         status = await link.once()
         show_lines(options, to_json(status), *_status_lines(status))
+
+
+def _decide(options: argparse.Namespace, link: Link) -> None:
+    if not link.files.path.exists():
+        raise ConfigError(f"no link to {link.shop.url} is confirmed in {link.files.path.parent}")
+    if options.end:
+        link.files.end()
+    elif options.answer:
+        link.answer(options.answer[0], count(options.answer[1]) - 1)
+    elif options.accept == len(sell_out := link.status.sell_out):
+        link.accept([product.id for product in sell_out])
+    else:
+        raise ConfigError(f"{len(sell_out)} products would sell out now; see --status")
 
 
 def _is_confirmed(options: argparse.Namespace, link: Link) -> bool:
@@ -110,7 +117,8 @@ def _status_lines(status: Status) -> Iterator[str]:
     for product in status.sell_out:
         yield f"sells out with --accept {len(status.sell_out)}: {product.sku or product.name}"
     last = format_time(status.last_good_round) if status.last_good_round else "none"
-    yield f"last good round: {last}; problem: {status.problem or 'none'}"
+    problem = "not confirmed" if status.awaits_confirmation else "none"
+    yield f"last good round: {last}; problem: {status.problem or problem}"
 
 
 def _open_points(result: Preview | Status) -> Iterator[str]:
