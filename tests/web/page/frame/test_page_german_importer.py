@@ -79,7 +79,8 @@ def used_templates():
     protocol = PACKAGE / "inventory/protocol"
     checks = protocol / "rules.py", protocol / "operations/catalog.py"
     history, web = PACKAGE.glob("api/history/**/*.py"), PACKAGE.glob("web/*.py")
-    for path in [*IMPORTER, *history, *web, *utilities, *checks]:
+    link = PACKAGE.glob("woocommerce/*.py")
+    for path in [*IMPORTER, *history, *web, *link, *utilities, *checks]:
         for call in filter(is_message, ast.walk(parsed(path))):
             place = f"{path.name}:{call.lineno}"
             assert isinstance(call.args[0], ast.Constant), f"{place} needs a literal template"
