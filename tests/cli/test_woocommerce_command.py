@@ -173,10 +173,8 @@ def test_link_of_a_server_books_through_a_key_rotation(web, url, tmp_path, monke
         page = page_url(process)
 
         def run(key, *arguments):
-            assert (
-                main([*arguments, f"--key={key}", "--cluster=shop", f"--servers={host}:{port}"])
-                == 0
-            )
+            cluster = "--cluster=shop", f"--servers={host}:{port}"
+            assert main([*arguments, f"--key={key}", *cluster]) == 0
 
         run(old, "items", "put", "MUG")
         run(old, "receive", "MUG=10")
