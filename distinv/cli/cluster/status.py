@@ -80,14 +80,11 @@ async def _check(client: InventoryClient, timeout: float | None) -> int:
 
     Return the current seq.
     """
+    from distinv.client.status import check_problems
+
     page = await client.list_items(limit=1, timeout=timeout)
     status = await client.cluster(digest=False, timeout=timeout)
-    problems = (
-        *status.namesakes,
-        *status.store_problems,
-        *status.log_risks,
-        *status.backup_problems,
-    )
+    problems = [text for texts in check_problems(status).values() for text in texts]
     if problems:
         raise Unavailable(f"{'; '.join(problems)}. Run `distinv doctor`.")
     await client.check_commits(timeout=timeout)
