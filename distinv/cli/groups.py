@@ -10,9 +10,9 @@ from distinv.cli.options import Commands
 def _add_running(commands: Commands) -> None:
     from distinv.cli.cluster import status, top
     from distinv.cli.doctor import command as doctor
-    from distinv.cli.serving import init, serve, web
+    from distinv.cli.serving import init, notify, serve, web
 
-    for module in (serve, init, web, status, top, doctor):
+    for module in (serve, init, web, status, top, doctor, notify):
         module.add_to(commands)
 
 

@@ -105,7 +105,7 @@ class Products:
         )
         self._items = items
         self._omitted = {}
-        self.ids = {sku: key for key, sku in self._comparison._skus.items()}
+        self.ids = {sku: key for key, sku in self._comparison.skus.items()}
         self.outdated = set(keys)
 
     async def changes(self, held: Counter[int]) -> list[Change]:
@@ -115,7 +115,7 @@ class Products:
         comparison = self._comparison
         comparison.changes = []
         comparison.left_out.clear()
-        keys = sorted(key for key in self.outdated if key in comparison._skus)
+        keys = sorted(key for key in self.outdated if key in comparison.skus)
         for part in batched(keys, 200, strict=False):
             await anyio.lowlevel.checkpoint()
             for key in part:
@@ -134,7 +134,7 @@ class Products:
 
     def parts(self, key: int) -> set[str]:
         """Return the SKUs whose stock a product takes."""
-        item = self._stock.copy.items.get(self._comparison._skus.get(key, ""))
+        item = self._stock.copy.items.get(self._comparison.skus.get(key, ""))
         return set(item.components or [item.sku]) if item else set()
 
     def is_mass(self, ending: int) -> bool:

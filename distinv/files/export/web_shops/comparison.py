@@ -69,14 +69,15 @@ class Comparison:
         self.short_elsewhere: dict[str, list[Listing]] = defaultdict(list)
         """The rows whose item is oversold at a location that is not sent, by that location.
         The web shop's orders, or the till's sales, may have been booked there by mistake."""
-        self._skus = _skus_by_row(listings, items)
+        self.skus = _skus_by_row(listings, items)
+        """The SKU of each row's item."""
         # Untracked rows count too, because WooCommerce would update either product of a SKU.
-        self._uses = Counter((self._skus[listing.row], listing.location) for listing in listings)
+        self._uses = Counter((self.skus[listing.row], listing.location) for listing in listings)
 
     def add(self, listing: Listing, stock: StockCopy) -> None:
         if not listing.is_tracked:
             return
-        listing = evolve(listing, sku=self._skus[listing.row])
+        listing = evolve(listing, sku=self.skus[listing.row])
         omission = self._omission(listing, stock)
         if omission is not None:
             self.left_out[omission].append(listing)
