@@ -39,12 +39,29 @@ def deliver(file: Path, outbox: list[Notification]) -> dict[str, bool]:
     return results
 
 
+def check_lines(file: Path) -> None:
+    """Raise ConfigError for a line that Apprise would skip in silence. YAML is not checked."""
+    import apprise
+
+    _silence_libraries()
+    lines = [line.strip() for line in file.read_text("utf-8-sig", "replace").splitlines()]
+    for number, line in enumerate([] if "urls:" in lines else lines, 1):
+        config = apprise.AppriseConfig()
+        is_url = ":/" in line and not line.startswith(("#", ";"))
+        if is_url and not (config.add_config(line, format="text") and apprise.Apprise(config)):
+            raise ConfigError(f"line {number} of {file} is not a valid URL for Apprise")
+
+
+def _silence_libraries() -> None:
+    for library in "apprise", "urllib3":  # Their warnings can quote a URL with its secret.
+        logging.getLogger(library).propagate = False
+
+
 def _read_senders(file: Path) -> list[Any]:
     """Return one sender for each recipient, so that a retry repeats nothing to the others."""
     import apprise
 
-    for library in "apprise", "urllib3":  # Their warnings can quote a URL with its secret.
-        logging.getLogger(library).propagate = False
+    _silence_libraries()
     # With a timeout, Apprise would send from a pool of threads that delay the program's exit.
     asset = apprise.AppriseAsset(service_timeout=0, interpret_emojis=False)
     config = apprise.AppriseConfig(asset=asset)
@@ -59,5 +76,7 @@ def _read_senders(file: Path) -> list[Any]:
             services[-1].targets = [targets.pop(0)]
         services.append(service)
     if not services:
-        raise ConfigError(f"{file} has no valid URL for Apprise")
+        raise ConfigError(
+            f"{file} is not valid for Apprise; see `distinv notify --test`"
+        )
     return [apprise.Apprise(service) for service in services]

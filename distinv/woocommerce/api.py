@@ -3,10 +3,11 @@
 import os
 import re
 from base64 import b64encode
-from collections.abc import Sequence
+from collections.abc import Iterable
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta, timezone
 from email.utils import parsedate_to_datetime
+from itertools import batched
 from pathlib import Path
 from typing import Any, Literal, Self
 
@@ -17,6 +18,10 @@ from distinv._util.messages import Message
 from distinv.errors import ConfigError
 
 OPEN = ("pending", "on-hold", "processing")
+STANDARD = (*OPEN, "completed", "cancelled", "refunded", "failed", "draft")
+"""Any other status belongs to a plugin."""
+_HOLD = timedelta(minutes=60)
+"""The default of the setting "Hold stock"."""
 OVERLAP = timedelta(seconds=30)
 """A change is dated before it becomes visible, and dates have whole seconds."""
 _PAGE = 100
@@ -48,7 +53,12 @@ class _Meta(Struct, frozen=True):
     value: Any
 
 
-def _meta(entries: Sequence[_Meta], key: str) -> str:
+type _MetaData = list[_Meta] | dict[str, _Meta]
+"""PHP writes a list as an object if a plugin has removed one of its entries."""
+
+
+def _meta(data: _MetaData, key: str) -> str:
+    entries = data.values() if isinstance(data, dict) else data
     return next((str(entry.value) for entry in entries if entry.key == key), "")
 
 
@@ -59,7 +69,7 @@ class OrderLine(Struct, frozen=True):
     """The product's current SKU, or None if the product has been deleted."""
     name: str
     quantity: int | float
-    meta_data: list[_Meta]
+    meta_data: _MetaData
 
     @property
     def product(self) -> int:
@@ -75,13 +85,13 @@ class Order(Struct, frozen=True):
     id: int
     number: str
     status: str
-    created_via: str
+    created_via: str | None
     date_created: datetime
     date_created_gmt: datetime
-    date_modified_gmt: datetime
     date_completed_gmt: datetime | None
     line_items: list[OrderLine]
-    meta_data: list[_Meta]
+    meta_data: _MetaData
+    date_modified_gmt: datetime | None = None
 
     @property
     def stage(self) -> str:
@@ -92,9 +102,13 @@ class Order(Struct, frozen=True):
         return "cancelled" if earlier in OPEN else earlier.removeprefix("checkout-")
 
     @property
-    def is_held(self) -> bool:
-        """Whether the checkout keeps the units from other customers, but in the figure."""
-        return self.status == "pending" and self.created_via in ("checkout", "store-api")
+    def modified(self) -> datetime:
+        return (self.date_modified_gmt or self.date_created_gmt).replace(tzinfo=UTC)
+
+    def is_held(self, now: datetime) -> bool:
+        """Return whether the checkout keeps the units from other customers, but in the figure."""
+        is_unpaid = self.status == "pending" and self.created_via in ("checkout", "store-api")
+        return is_unpaid and now - self.modified < _HOLD
 
     @property
     def ordered(self) -> datetime:
@@ -239,6 +253,13 @@ class Shop:
             changed += (await self._list("orders", Order, after, status="trash"))[0]
             changed += (await self._list("orders", Order, None, status=",".join(OPEN)))[0]
         return changed, read_at
+
+    async def orders_numbered(self, numbers: Iterable[str]) -> list[Order]:
+        """Return these orders in any status. Only a number that is also the id is found."""
+        found = []
+        for ids in batched(filter(str.isdecimal, numbers), _PAGE // 2, strict=False):
+            found += (await self._list("orders", Order, None, include=",".join(ids)))[0]
+        return found
 
     async def refund_times(self, order: int) -> list[datetime]:
         params = {"per_page": _PAGE, "_fields": "date_created_gmt"}

@@ -19,6 +19,7 @@ from distinv.woocommerce.orders import Orders, with_answer
 from distinv.woocommerce.products import Products
 from distinv.woocommerce.rounds import CHECK_S, LOGGER, Rounds
 from distinv.woocommerce.state import (
+    DEFAULT_SOURCE,
     Confirmation,
     Decisions,
     LinkFiles,
@@ -87,14 +88,16 @@ class Link:
             self._cluster,
             self._stock.copy.cluster,
             self.shop.url,
-            source or "",
+            source or DEFAULT_SOURCE,
             location or "",
             start,
         )
         self._check(settings)
         products = Products(self.shop, self._stock, settings.location)
-        orders = Orders(self.shop, self._inventory, products, settings)
+        orders = Orders(self.shop, self._inventory, products, settings, datetime.now(UTC))
         await orders.read(is_check=True)
+        if not source:
+            await orders.check_not_imported()
         await products.reload()
         await orders.book(orders.unbooked, {}, dry_run=True)
         changes = await products.changes(orders.held_units())

@@ -3,7 +3,7 @@
 import csv
 from collections import Counter
 from collections.abc import Sequence
-from datetime import UTC, datetime, timedelta
+from datetime import datetime, timedelta
 from hashlib import sha256
 from itertools import batched
 from pathlib import Path
@@ -20,9 +20,9 @@ from distinv.files.booking.history.backorders import waiting_orders
 from distinv.files.reading.rows.missing_skus import sku_of_name
 from distinv.files.reading.rows.spans import PARTLY
 from distinv.model import MAIN, Answer, Question
-from distinv.woocommerce.api import OPEN, OVERLAP, Order, Shop
+from distinv.woocommerce.api import OPEN, OVERLAP, STANDARD, Order, Shop
 from distinv.woocommerce.products import Products
-from distinv.woocommerce.state import Choice, Confirmation, OpenQuestion
+from distinv.woocommerce.state import NO_SOURCE, STOPPED_AFTER, Choice, Confirmation, OpenQuestion
 
 _WIDE_OVERLAP = timedelta(hours=2)
 """`modified_after` is an hour late if it names a time that daylight saving skips."""
@@ -50,19 +50,34 @@ _RENUMBERING = {"reference_prefix", "daily_numbers", "source", "columns"}
 """Answers with these options would book an order under a second reference."""
 _LEAVE = Choice(Message("book nothing, because I correct the stock by hand"), {"leave": True})
 _EARLY = Message("this order was completed before the start, but its goods may have come back")
+_WAS_IT_EARLY = Question(
+    "early",
+    "",
+    Message("this order was placed before the start, and its goods may have left before it too"),
+    (Answer(Message("book it, because its goods were still in stock then"), {"is_new": True}),),
+)
+_UNSAFE_MEANINGS = {"skip", "return"}
+"""As the meaning of a plugin's status, these would put the goods of open orders back on sale."""
 
 
 class Orders:
     """The open and the recent orders, by reference. Booking one again changes nothing."""
 
     def __init__(
-        self, shop: Shop, inventory: InventoryClient, products: Products, settings: Confirmation
+        self,
+        shop: Shop,
+        inventory: InventoryClient,
+        products: Products,
+        settings: Confirmation,
+        confirmed_at: datetime,
     ) -> None:
         self._shop = shop
         self._inventory = inventory
         self._products = products
         self._settings = settings
-        self._prefix = f"{settings.source}/" if settings.source else ""
+        self._confirmed_at = confirmed_at
+        self._source = None if settings.source == NO_SOURCE else settings.source
+        self._prefix = f"{self._source}/" if self._source else ""
         self._read_at = self.checked_at = settings.start
         self._refunds: dict[int, list[datetime]] = {}
         self.known: dict[str, Order] = {}
@@ -73,6 +88,10 @@ class Orders:
     async def read(self, *, is_check: bool) -> None:
         after = self.checked_at - _WIDE_OVERLAP if is_check else self._read_at - OVERLAP
         listed, read_at = await self._shop.orders(after, is_thorough=is_check)
+        if is_check:  # An order can wait in a plugin's status, which no list of open ones has.
+            waiting = {reference.removeprefix(self._prefix) for reference in await self.waiting()}
+            unlisted = waiting - {order.number for order in listed}
+            listed += await self._shop.orders_numbered(sorted(unlisted))
         orders = {self._prefix + order.number: order for order in listed if order.line_items}
         changed = {key for key, order in orders.items() if order != self.known.get(key)}
         for reference in sorted(changed):
@@ -96,7 +115,7 @@ class Orders:
     def held_units(self) -> Counter[int]:
         held: Counter[int] = Counter()
         for order in self.known.values():
-            for line in order.line_items if order.is_held else ():
+            for line in order.line_items if order.is_held(self._read_at) else ():
                 held[line.product] += int(line.quantity)
         return held
 
@@ -105,10 +124,27 @@ class Orders:
         orders = await waiting_orders(backend_of(self._inventory))
         return {order.reference for order in orders if order.memo.source == self._prefix}
 
+    async def check_not_imported(self) -> None:
+        """Raise InvalidRequest if files may have booked these orders under another source."""
+        reserved = await waiting_orders(backend_of(self._inventory))
+        others = [order for order in reserved if order.memo.source != self._prefix]
+        numbers = {order.reference.removeprefix(order.memo.source) for order in others}
+        for order in self.known.values():
+            if order.number in numbers or await self._is_in_ledger(order.number):
+                text = Message(
+                    "distinv already has an order {number}; if you have imported this web shop's "
+                    'orders, enter their source, or "none"; otherwise enter "woocommerce"',
+                    number=order.number,
+                )
+                raise InvalidRequest(text)
+
+    async def _is_in_ledger(self, reference: str) -> bool:
+        return bool(list(await self._inventory.ledger(reference=reference, limit=1)))
+
     async def book(self, references: set[str], answers: dict[str, Any], *, dry_run: bool) -> None:
         """Import orders. Each either leaves `unbooked`, or gets a question."""
         common = with_answer(_OPTIONS, answers.get("", {}))
-        common |= {"source": self._settings.source or None, "dry_run": dry_run}
+        common |= {"source": self._source, "dry_run": dry_run}
         orders = {reference: self.known[reference] for reference in sorted(references)}
         # An answer about a cancelled parcel must not cover the units that a refund has restocked.
         # These go first, as of a completed order. That is skipped once the cancellation is booked.
@@ -133,12 +169,15 @@ class Orders:
         problems: dict[str, Question] = {}
         files: dict[str, tuple[dict[str, Any], list[Order]]] = {}
         for reference, order in orders.items():
-            own = answers.get(_topic(order), {})
+            own = dict(answers.get(_topic(order), {}))
             if "leave" in own:
                 continue
-            if reference in waiting or not await self._is_early(reference):
+            is_new = own.pop("is_new", False) or not self._may_have_left_early(order)
+            if is_new or reference in waiting or await self._is_in_ledger(reference):
                 options = with_answer(common | self._options(reference, order, waiting), own)
                 files.setdefault(repr(options), (options, []))[1].append(order)
+            elif not self._has_left_early(order):
+                problems[reference] = _WAS_IT_EARLY
             elif self._may_be_back(order):
                 problems[reference] = Question("early", "", _EARLY)
         for options, group in files.values():
@@ -146,24 +185,34 @@ class Orders:
                 problems |= await self._import(part, options)
         return {key: _open_question(key, orders[key], problems[key]) for key in problems}
 
-    async def _is_early(self, reference: str) -> bool:
-        """Return whether an order had left before the start, and distinv has never known it."""
-        shipped = self.known[reference].shipped
-        if shipped is None or shipped >= self._settings.start:
+    def _has_left_early(self, order: Order) -> bool:
+        return order.shipped is not None and order.shipped < self._settings.start
+
+    def _may_have_left_early(self, order: Order) -> bool:
+        """Return whether the stock may lack an order's goods since before the start."""
+        if self._has_left_early(order):
+            return True
+        if order.ordered >= self._settings.start:
             return False
-        return not list(await self._inventory.ledger(reference=reference, limit=1))
+        if order.shipped is None:
+            is_reopened = order.date_completed_gmt is not None
+            return is_reopened or order.stage not in STANDARD
+        # The first rounds would have reserved an order that was still open.
+        return order.shipped > self._confirmed_at + STOPPED_AFTER
 
     def _may_be_back(self, order: Order) -> bool:
         times = self._refunds.get(order.id, [])
         if order.stage == "cancelled":
-            times = [order.date_modified_gmt.replace(tzinfo=UTC)]
+            times = [order.modified]
         return any(time >= self._settings.start for time in times)
 
     def _options(self, reference: str, order: Order, waiting: set[str]) -> dict[str, Any]:
         options: dict[str, Any] = {}
         # Lines show their product's current SKU. A rename or a deletion must take back no sale.
         has_products = all(line.product for line in order.line_items)
-        if has_products and (order.stage in OPEN or reference in waiting):
+        # Without a source, the sale that has an open order's number may be a till's.
+        is_own = reference in waiting or (order.stage in OPEN and self._source is not None)
+        if has_products and is_own:
             options["changed_orders"] = "update"
         times = self._return_times(order)
         if len(times) > 1:  # The API does not say which refund has restocked which units.
@@ -245,6 +294,7 @@ def _open_question(reference: str, order: Order, question: Question) -> OpenQues
         Choice(answer.label, dict(answer.options))
         for answer in question.answers
         if _RENUMBERING.isdisjoint(answer.options)
+        if _UNSAFE_MEANINGS.isdisjoint(answer.options.get("statuses", {}).values())
         if PARTLY not in answer.options.get("moved", {}).values()  # It would only ask again.
     ]
     topic = ""

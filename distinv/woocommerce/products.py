@@ -137,8 +137,11 @@ class Products:
         item = self._stock.copy.items.get(self._comparison.skus.get(key, ""))
         return set(item.components or [item.sku]) if item else set()
 
-    def is_mass(self, ending: int) -> bool:
+    def is_mass(self, keys: Iterable[int]) -> bool:
         """Return whether so many products would sell out at once that a mistake is likely."""
+        # One sale can end an item and all its kits, so a product counts as its scarcest part.
+        available = self._stock.copy.available
+        ending = len({min(sorted(self.parts(key)), key=available, default="") for key in keys})
         if ending < 4:
             return False
         on_sale = sum((product.stock_quantity or 0) > 0 for product in self._known.values())

@@ -44,7 +44,9 @@ class Rounds:
         location = decisions.confirmation.location
         self._figures = stock.for_sale(locations=[location] if location else None)
         self._products = Products(shop, stock, location)
-        self._orders = Orders(shop, inventory, self._products, decisions.confirmation)
+        self._orders = Orders(
+            shop, inventory, self._products, decisions.confirmation, decisions.confirmed_at
+        )
         self._orders.checked_at = status.reread_from or decisions.confirmation.start
         self._checked_s = self._reloaded_s = float("-inf")
         self._is_settling = False
@@ -128,7 +130,7 @@ class Rounds:
         accepted = set() if is_used else set(self._decisions.accepted)
         ending = [change.listing for change in changes if change.effect == "off_sale"]
         waiting = {listing.row: listing for listing in ending if listing.row not in accepted}
-        if not self._products.is_mass(len(waiting)):
+        if not self._products.is_mass(waiting):
             waiting = {}
         if waiting and not self.status.sell_out:
             LOGGER.warning("%d products would sell out, which needs your acceptance", len(waiting))

@@ -17,6 +17,9 @@ from distinv._util.disk.paths import state_folder
 from distinv.errors import ConfigError
 
 STOPPED_AFTER = timedelta(minutes=5)
+DEFAULT_SOURCE = "woocommerce"
+"""A source keeps the web shop's numbers apart from those of the tills."""
+NO_SOURCE = "none"
 
 
 class Confirmation(Struct, frozen=True):

@@ -88,11 +88,12 @@ def test_deliver_keeps_a_name_as_text_in_a_chat_and_truncates_the_message(file):
 
 def test_notify_command_names_each_recipient_and_no_secret(file, mail, capsys, monkeypatch):
     monkeypatch.setattr(logging.root, "handlers", [logging.StreamHandler()])
-    file.write_text(f"{mail.url}\njson://127.0.0.1:{free_port()}/s3cret\nunknown://s3cret")
+    file.write_text(f"{mail.url}\njson://127.0.0.1:{free_port()}/s3cret")
     assert main(["notify", str(file), "--test"]) == 3
     output = capsys.readouterr()
-    assert output.out == "recipient 1 (E-Mail): sent\nrecipient 2 (JSON): failed\n"
-    assert "s3cret" not in output.err
+    assert output.out.startswith("recipient 1 (E-Mail): sent\nrecipient 2 (JSON): failed\n")
+    assert "apprise -vv" in output.out
+    assert "s3cret" not in output.out + output.err
     assert len(mail.messages) == 1
 
 
@@ -118,3 +119,12 @@ def test_silent_mail_server_stops_neither_a_sale_nor_the_shutdown(file, tmp_path
             assert main(["items", "put", "MUG", *shop]) == 0
             server.terminate()
             assert server.wait(60) == 0
+
+
+@pytest.mark.parametrize("line", ["mialto://user:secret@127.0.0.1", "mailto:/secret@127.0.0.1"])
+def test_notify_command_names_a_mistyped_line(file, mail, capsys, line):
+    file.write_text(f"# The owner\n{mail.url}\n{line}\n")
+    assert main(["notify", str(file), "--test"]) == 2
+    error = capsys.readouterr().err
+    assert "line 3 of" in error
+    assert "secret" not in error

@@ -260,6 +260,106 @@ async def test_order_that_left_before_the_start_is_left_out_but_its_return_asks(
     assert await level_of(world, "MUG") == (10, 0)
 
 
+@pytest.mark.parametrize("source", [None, "none"])
+async def test_order_does_not_erase_a_tills_sale_of_the_same_number(world, source):
+    mug = await stocked(world, "MUG")
+    await stocked(world, "TEA")
+    link = await world.confirmed(source)
+    order = world.web.place({mug: 2})
+    await world.till.ship({"TEA": 4}, reference=str(order))
+    status = await link.once()
+    assert await level_of(world, "TEA") == (6, 0)
+    assert bool(status.questions) == (source == "none")
+
+
+@pytest.mark.parametrize("status", ["processing", "completed"])
+async def test_preview_asks_for_the_source_of_orders_that_a_file_has_booked(world, status):
+    mug = await stocked(world, "MUG")
+    order = world.web.place({mug: 2}, status)
+    path = world.folder / "orders.csv"
+    path.write_text(f"reference,sku,quantity,status\n{order},MUG,2,{status}\n")
+    await world.till.import_file(path, kind="orders")
+    with pytest.raises(InvalidRequest, match="enter their source"):
+        await world.confirmed()
+    await (await world.confirmed("none")).once()
+    assert world.web.figure(mug) == 8
+
+
+def make_old(world, order, days=20):
+    placed = world.web.orders[order]
+    placed.created = placed.modified = placed.created - timedelta(days=days)
+    placed.completed = placed.completed and placed.created
+
+
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [("shipped", "delivered"), ("completed", "on-hold"), ("completed", "completed")],
+)
+@pytest.mark.parametrize(("answer", "figure"), [("by hand", 10), ("still in stock", 8)])
+async def test_old_order_that_changes_is_booked_only_after_a_question(
+    world, before, after, answer, figure
+):
+    mug = await stocked(world, "MUG")
+    order = world.web.place({mug: 2}, before)
+    make_old(world, order)
+    link = await world.confirmed()
+    await link.once()
+    await anyio.sleep(400)
+    world.web.save_status(order, after)
+    await link.once()
+    assert await level_of(world, "MUG") == (10, 0)
+    choose(link, answer)
+    assert not (await link.once()).questions
+    assert await world.till.available("MUG") == figure
+
+
+async def test_order_in_a_plugins_status_stays_reserved_and_is_not_called_deleted(world):
+    mug = await stocked(world, "MUG")
+    link = await world.confirmed()
+    order = world.web.place({mug: 2})
+    await link.once()
+    world.web.save_status(order, "zebra")
+    (question,) = (await link.once()).questions
+    meanings = [answer.options["statuses"]["zebra"] for answer in question.answers]
+    assert not {"skip", "return"} & set(meanings)
+    link.answer(question.id, meanings.index("sold"))
+    await link.once()
+    world.web.orders[order].modified -= timedelta(hours=3)
+    assert (await link.once()).stranded == []
+    assert await level_of(world, "MUG") == (10, 2)
+
+
+async def test_unpaid_order_is_no_longer_held_after_an_hour(world):
+    mug = await stocked(world, "MUG", 3, figure=3)
+    link = await world.confirmed()
+    world.web.place({mug: 3}, "pending")
+    await link.once()
+    assert world.web.figure(mug) == 3
+    await anyio.sleep(3700)
+    await link.once()
+    assert world.web.figure(mug) == 0
+
+
+async def test_last_unit_of_a_part_of_several_kits_is_no_mass_sell_out(world):
+    keys = [await stocked(world, "MUG", 1, figure=1)]
+    for sku in "SET-1", "SET-2", "SET-3":
+        await world.till.put_item(sku, components={"MUG": 1})
+        keys.append(world.web.add_product(sku, 1))
+    await world.till.ship({"MUG": 1})
+    await (await world.confirmed()).once()
+    assert list(map(world.web.figure, keys)) == [0] * 4
+
+
+async def test_order_with_empty_details_is_booked(world, monkeypatch):
+    mug = await stocked(world, "MUG")
+    world.web.place({mug: 1})
+    usual = world.web._order_json
+    odd = {"created_via": None, "date_modified_gmt": None, "meta_data": {}}
+    monkeypatch.setattr(world.web, "_order_json", lambda order: usual(order) | odd)
+    await (await world.confirmed()).once()
+    assert await level_of(world, "MUG") == (10, 1)
+
+
 async def test_reopened_order_waits_again(world):
     mug = await stocked(world, "MUG")
     link = await world.confirmed()

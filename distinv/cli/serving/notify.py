@@ -19,12 +19,16 @@ def add_to(commands: Commands) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
-    from distinv.notifications.delivery import Notification, deliver
+    from distinv.notifications.delivery import Notification, check_lines, deliver
 
     check_file(options.file)
+    check_lines(options.file)
     results = deliver(options.file, [Notification("distinv: test", "Notifications work.")])
     say(*[f"{name}: {'sent' if is_sent else 'failed'}" for name, is_sent in results.items()])
-    return DONE if all(results.values()) else UNAVAILABLE
+    if all(results.values()):
+        return DONE
+    say(f"The reason can quote a password. See it with: apprise -vv -b test -c {options.file}")
+    return UNAVAILABLE
 
 
 def check_file(file: Path) -> None:

@@ -19,7 +19,7 @@ def add_to(commands: Commands) -> None:
     add_link(parser, "woocommerce")
     add = parser.add_argument
     add("--since", metavar="TIME", type=exact_time, help="leave out orders completed before TIME")
-    add("--source", metavar="NAME", help="source of the imported order files (default: none)")
+    add("--source", metavar="NAME", help="source of imported files, or none (default: woocommerce)")
     add("--location", metavar="NAME", help="book here, and send only this stock, instead of all")
     add("--interval", metavar="SECONDS", type=positive, default=5, help="time between two rounds")
     add = parser.add_mutually_exclusive_group().add_argument

@@ -105,7 +105,7 @@ def _preview_lines(preview: Preview) -> Iterator[str]:
     for change in preview.changes:
         yield f"{change.listing.sku or change.listing.name}: {change.before} -> {change.after}"
     yield from _open_points(preview)
-    yield f"start: {format_time(settings.start)}; source: {settings.source or 'none'}"
+    yield f"start: {format_time(settings.start)}; source: {settings.source}"
     yield f"location: {settings.location or 'all sellable locations, with the orders at main'}"
     yield f"figures to change: {len(preview.changes)}; orders that they may lack: {preview.orders}"
 

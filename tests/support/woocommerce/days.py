@@ -110,7 +110,7 @@ class Day:
         for sku in GOODS:
             for location in LOCATIONS:
                 await self.receive(sku, location, self.random.randint(5, 25))
-        source = self.random.choice(["", "web"])
+        source = self.random.choice(["none", "web"])
         await self.world.confirmed(source, "" if self.sent == LOCATIONS else self.packing)
         self.web.before = self.delay
         self.web.after = self.lose

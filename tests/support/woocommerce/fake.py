@@ -219,6 +219,8 @@ class FakeShop:
         size = int(query.get("per_page", 10))
         if size > 100:
             return _error(400, "Invalid parameter(s): per_page")
+        if "include" in query:
+            rows = [row for row in rows if str(row.id) in query["include"].split(",")]
         if "modified_after" in query:
             after = self._time_in(query)
             rows = [row for row in rows if row.modified > after]

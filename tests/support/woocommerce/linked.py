@@ -39,7 +39,7 @@ class Linked:
         """Return a link as a new process would have it."""
         return Link(self.shop, self.client, self.stock, self.folder, self.interval)
 
-    async def confirmed(self, source: str = "", location: str = "") -> Link:
+    async def confirmed(self, source: str | None = None, location: str = "") -> Link:
         link = self.link()
         preview = await link.preview(source, location, self.start)
         await link.confirm(preview.confirmation)
