@@ -76,7 +76,5 @@ def _read_senders(file: Path) -> list[Any]:
             services[-1].targets = [targets.pop(0)]
         services.append(service)
     if not services:
-        raise ConfigError(
-            f"{file} is not valid for Apprise; see `distinv notify --test`"
-        )
+        raise ConfigError(f"{file} is not valid for Apprise; see `distinv notify --test`")
     return [apprise.Apprise(service) for service in services]

@@ -116,13 +116,15 @@ async def test_preview_needs_a_start_in_the_past(tab, web, link, time):
 async def test_answer_settles_only_the_question_that_was_shown(shop, tab, web, link):
     mug = web.add_product("MUG", 5)
     order = early_return(web, mug)
-    assert f"Order {order} is not booked yet" in await start(tab, link)
+    assert f"Order woocommerce/{order} is not booked yet" in await start(tab, link)
     answer = tab.button("Save the answer", shown="0")
     assert NOTICE in await tab.open("/")
     assert "vor der Startzeit" in await Tab(shop.app, accept_language="de").open(VIEW)
     assert "Saved." in await answer()
     other = early_return(web, mug)
-    assert [question.order for question in (await link.once()).questions] == [str(other)]
+    assert [question.order for question in (await link.once()).questions] == [
+        f"woocommerce/{other}"
+    ]
     assert "not open" in await answer()
 
 
