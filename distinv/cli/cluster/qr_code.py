@@ -1,8 +1,8 @@
 """`distinv credential --qr`: print a QR code with which a phone signs in to the live page."""
 
-import io
 import shutil
 import sys
+from itertools import batched
 from urllib.parse import urlsplit
 
 from attrs import frozen
@@ -17,6 +17,8 @@ from distinv.transport.sockets import canonical_host
 _EXAMPLE = "the address that `distinv serve --web` prints, such as http://192.168.1.20:8080"
 _WILDCARDS = ("0.0.0.0", "0", "::", "*")
 _BLOCKS = "▀▄█"
+_CHARACTERS = {(0, 0): " ", (255, 0): "▀", (0, 255): "▄", (255, 255): "█"}
+"""The character for the brightness of two modules, one above the other."""
 
 
 @frozen
@@ -77,8 +79,8 @@ def _page_address(url: str) -> str:
 
 def _draw(link: str) -> list[str]:
     """Return the rows of the code, in which a block is light and a space is dark."""
-    require_extra("cli", "segno")
-    import segno
+    require_extra("cli", "zxingcpp")
+    from zxingcpp import BarcodeFormat, create_barcode
 
     if sanitize(_BLOCKS) != _BLOCKS:
         raise ConfigError(
@@ -86,9 +88,10 @@ def _draw(link: str) -> list[str]:
             "set PYTHONIOENCODING=utf-8"
         )
     try:
-        code = segno.make_qr(link)
-    except segno.DataOverflowError:
+        code = create_barcode(link, BarcodeFormat.QRCode, ec_level="L")
+    except ValueError:
         raise ConfigError("the URL and the credential are too long for a QR code") from None
-    text = io.StringIO()
-    code.terminal(text, compact=True)
-    return text.getvalue().splitlines()
+    image = code.to_image()
+    rows = list(batched(bytes(image), image.shape[1]))
+    rows.append(rows[-1])  # A code has an odd number of rows, so its light border gets one more.
+    return ["".join(_CHARACTERS[pair] for pair in zip(*both)) for both in batched(rows, 2)]

@@ -81,8 +81,8 @@ def test_useless_code_is_refused_before_a_file_is_written(distinv, tmp_path, giv
     assert not (tmp_path / "stockroom.key").exists()
 
 
-def test_missing_segno_is_named_before_a_file_is_written(distinv, tmp_path, monkeypatch):
-    monkeypatch.setitem(sys.modules, "segno", None)
+def test_missing_zxing_is_named_before_a_file_is_written(distinv, tmp_path, monkeypatch):
+    monkeypatch.setitem(sys.modules, "zxingcpp", None)
     assert "distinv[cli]" in distinv(*arguments(URL, "--out=stockroom.key")).err
     assert not (tmp_path / "stockroom.key").exists()
 
