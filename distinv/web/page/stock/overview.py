@@ -91,7 +91,7 @@ async def _overview(visit: Visit) -> Response:
     is_backup_overdue = backup_status is not None and backup_status.is_overdue(datetime.now(UTC))
     link_waits = woocommerce.needs_somebody(visit)
     visit.stop_if_unchanged(copy.position, elections, backup_status, is_backup_overdue, link_waits)
-    chosen = await _filter(visit)
+    chosen = await filter_of(visit)
     scanned = copy.scanned(chosen.text)
     # A scan into the search field opens its item, unless the text also matches other items.
     if scanned and Filter(chosen.text, "all", "").total(copy) == 1:
@@ -188,7 +188,7 @@ async def table(visit: Visit) -> FilteredRows:
     """
     _ = visit.language
     copy = visit.stock.copy
-    chosen = await _filter(visit)
+    chosen = await filter_of(visit)
     _total, matches = chosen.find(copy, 0, len(copy.items))
     items = [item for item in matches if not item.components]
     is_oversold = bool(copy.short_levels)
@@ -235,7 +235,7 @@ def _locations_to_list(copy: StockCopy, item: Item, chosen: Filter) -> list[str]
     return [level.location for level in copy.levels(item.sku)] or [MAIN]
 
 
-async def _filter(visit: Visit) -> Filter:
+async def filter_of(visit: Visit) -> Filter:
     show = visit.query.get("show", "")
     text = visit.query.get("q", "").strip()[:_SEARCH_CHARS_MAX]
     order = _ORDERS.get(visit.query.get("sort", ""), "sku")

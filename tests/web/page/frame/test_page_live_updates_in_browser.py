@@ -126,7 +126,7 @@ def plain_views(tour):
         *(f"/ui/order?id={order.id}&ship=1", f"/ui/booking?seq={sale.seq}", "/ui/stocktakes"),
         *("/ui/incoming", "/ui/incoming/record?reference=PO-1&close=1", "/ui/incoming/order"),
         *("/ui/reorder", "/ui/reorder-rules?sku=MUG", "/ui/files", "/ui/web-shop"),
-        *("/ui/sign-in", "/ui/nothing"),
+        *("/ui/labels", "/ui/sign-in", "/ui/nothing"),
     ]
     for path in paths:
         tour.open(path)
@@ -197,7 +197,7 @@ def woocommerce(tour):
     tour.press("Start the link")
     run_round()
     tour.open("/ui/woocommerce")
-    tour.pause(f"Order {order} is not booked yet")
+    tour.pause(f"{order} is not booked yet")
 
 
 def late_counts(tour):
