@@ -42,7 +42,7 @@ async def test_no_route_ignores_a_failing_precondition(call):
         (method, path.partition("?")[0]) for method, path, _ in requests
     }
     missing = {"/ui/upload", "/ui/rejected-lines", "/ui/download", "/ui/import"}
-    missing |= {"/ui", "/ui/{rest:path}"}
+    missing |= {"/ui/woocommerce", "/ui", "/ui/{rest:path}"}
     before = await last_seq(call)
     for method, path, value in requests:
         other = await call(method, path, value, if_match='"x", W/"1"')
