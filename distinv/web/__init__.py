@@ -16,8 +16,8 @@ streams of a client share (see `watching`).
 
 `checkouts`, `cluster` and `files` declare further operations. `page/` is the user interface for
 browsers, and has its own map. On a first reading, skip `openapi`, `schemas` and `docstrings` (the
-generated OpenAPI document), `protocol` (changes to uvicorn), `cors`, `prefix`, `metrics` and
-`migrations/`.
+generated OpenAPI document), `protocol` (changes to uvicorn), `tls`, `cors`, `prefix`, `metrics`
+and `migrations/`.
 """
 
 from distinv.web.app import make_app

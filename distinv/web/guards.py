@@ -121,7 +121,7 @@ class AnonymousPolicy:
         With `or_address`, also accept any IP address, because DNS rebinding requires a host name.
         """
         host = headers.get("host", "")
-        name = _name_in(f"//{host}")
+        name = name_in(f"//{host}")
         if self.hosts is None or name in self.hosts:
             return
         if or_address:
@@ -180,7 +180,7 @@ def check_same_origin(headers: Headers, listed: Collection[str] = ()) -> None:
 
 
 @lru_cache
-def _name_in(address: str) -> str | None:
+def name_in(address: str) -> str | None:
     try:
         return urlsplit(address).hostname
     except ValueError:

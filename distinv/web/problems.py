@@ -71,6 +71,7 @@ RequestCode: TypeAlias = Literal[
     "credential_needed",
     "cross_site",
     "error",
+    "https_required",
     "idempotency_key_required",
     "import_cut_short",
     "incomplete_body",

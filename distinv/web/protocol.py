@@ -26,6 +26,7 @@ from distinv.web.watching import stream_scope
 HEAD_BYTES_MAX = 64 << 10
 """Maximum total size of the request line and the headers."""
 HEAD_TIMEOUT_S = 20
+_LAST_CLOSE_S = 1  # At shutdown, a sleeping phone never confirms the end of TLS.
 
 
 class JoinedWrites:
@@ -50,7 +51,8 @@ class JoinedWrites:
 
     def close(self) -> None:
         self._flush()
-        self._transport.close()
+        if not self.is_closing():  # asyncio cannot abort a TLS transport that was closed twice.
+            self._transport.close()
 
     def _flush(self) -> None:
         if self._held and not self.is_closing():
@@ -82,6 +84,12 @@ class HttpProtocol(HttpToolsProtocol):
         if self.cycle is not None:
             stream_scope(cast(Scope, self.cycle.scope)).cancel()
         super().shutdown()
+        if self.scheme == "https":
+            self.loop.call_later(_LAST_CLOSE_S, self._abort_if_closing)
+
+    def _abort_if_closing(self) -> None:
+        if self.transport.is_closing():
+            self.transport.abort()
 
     def data_received(self, data: bytes | memoryview) -> None:
         if self._is_broken:
@@ -197,8 +205,9 @@ class HttpProtocol(HttpToolsProtocol):
             )
             self.transport.write(response.body)
             # Closing with unread input would reset the connection, and lose the response.
-            with suppress(OSError):
-                self.transport.write_eof()
+            if self.transport.can_write_eof():  # TLS cannot close only one direction.
+                with suppress(OSError):
+                    self.transport.write_eof()
             self._start_head_timer()
 
     def _start_head_timer(self) -> None:

@@ -42,7 +42,8 @@ services:
     volumes: ["data-3:/data"]
   web:
     <<: *common
-    command: web --bind 0.0.0.0:8080 --discovery dns:servers
+    # The port is published only on loopback. For other devices, put an HTTPS proxy in front.
+    command: web --bind 0.0.0.0:8080 --plain-http --discovery dns:servers
     secrets: [{source: web-key, target: key}]
     ports: ["127.0.0.1:8080:8080"]
     environment:

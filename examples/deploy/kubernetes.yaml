@@ -154,6 +154,7 @@ spec:
             - --cluster=shop
             - --key=/etc/distinv/key
             - --bind=0.0.0.0:8080
+            - --plain-http  # Let the Ingress or Gateway in front of the Service serve HTTPS.
             - --discovery=dns:distinv
             - --log-format=json
           env:

@@ -16,7 +16,7 @@ NO_DEFAULT = {
     *("sku", "location", "state", "kind", "below", "since", "reservation", "name"),
     *("servers", "partitions", "log", "metrics", "data", "force", "may", "show", "file"),
     *("remember", "columns", "refused", "reader"),
-    *("woocommerce", "answer", "accept"),
+    *("woocommerce", "answer", "accept", "tls_key"),
     *("seed", "schedule", "inject_bug", "record", "diagram", "history", "check"),
 }
 """Optional arguments, such as filters, for which omitting the value may select no default."""

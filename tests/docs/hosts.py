@@ -57,7 +57,7 @@ class Chain:
         self.key = "shop.key"
         self._servers: dict[str, subprocess.Popen[str]] = {}
 
-    def _start(self, host: str, arguments: str, **streams: Any) -> subprocess.Popen[str]:
+    def start(self, host: str, arguments: str, **streams: Any) -> subprocess.Popen[str]:
         command = ["ip", "netns", "exec", name_of(host), sys.executable, "-m", "distinv"]
         variables = {"DISTINV_CLUSTER": "shop", "DISTINV_SERVERS": ""}
         if self.key:
@@ -75,7 +75,7 @@ class Chain:
 
     def serve(self, host: str, arguments: str) -> None:
         with (self._folder / f"{host}.log").open("w") as log:
-            self._servers[host] = self._start(host, arguments, stdout=log, stderr=log)
+            self._servers[host] = self.start(host, arguments, stdout=log, stderr=log)
 
     def log(self, host: str) -> str:
         return (self._folder / f"{host}.log").read_text()
@@ -86,7 +86,7 @@ class Chain:
             self._servers[host].wait()
 
     def attempt(self, host: str, arguments: str) -> tuple[int, str]:
-        process = self._start(host, arguments, stdout=subprocess.PIPE)
+        process = self.start(host, arguments, stdout=subprocess.PIPE)
         output, _ = process.communicate(timeout=PATIENCE_S)
         return process.returncode, output
 

@@ -7,11 +7,12 @@ import json
 import os
 import re
 import shlex
+import ssl
 import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
-from http.client import HTTPConnection
+from http.client import HTTPSConnection
 from pathlib import Path
 from urllib.parse import urlencode
 
@@ -29,7 +30,7 @@ from distinv.testing.torture.faults.privileges import run_command
 from distinv.web import make_app
 
 ADDRESS = "192.168.1.20"
-URL = f"http://{ADDRESS}:8080"
+URL = f"https://{ADDRESS}:8443"
 SKU, NAME, LOCATION, QUANTITY = "VASE-4711", "Amphora", "cellar", 86_431
 
 
@@ -90,7 +91,7 @@ def use_a_phone(shop: InventoryClient, page: Page) -> None:
     page.on("request", lambda request: requested.append(request.url))
 
     page.goto(link)
-    assert not page.evaluate("isSecureContext")
+    assert page.evaluate("isSecureContext")
     assert page.url == f"{URL}/ui/sign-in"
     assert page.context.cookies() == []
     look(page, "code")
@@ -100,6 +101,7 @@ def use_a_phone(shop: InventoryClient, page: Page) -> None:
     page.get_by_label("Stay signed in for 30 days").check()
     press(page, "Sign in")
     expect(page.get_by_text(NAME).first).to_be_visible()
+    assert {cookie["secure"] for cookie in page.context.cookies()} == {True}
     look(page, "stock")
 
     page.goto(f"{URL}/ui/scan?location=main")
@@ -126,6 +128,11 @@ def use_a_phone(shop: InventoryClient, page: Page) -> None:
     page.goto(link)
     press(page, "Sign in")
     expect(page.locator("#problem")).to_contain_text("not accepted")
+
+    # A code with the plain address keeps its credential through the redirect.
+    page.goto(link.replace(URL, f"http://{ADDRESS}:8080"))
+    expect(page.locator("#code-read")).to_be_visible()
+    assert page.url == f"{URL}/ui/sign-in"
 
     # The tab is at the form's address now, so the next code changes only the fragment.
     page.goto(f"{URL}/ui/sign-in")
@@ -163,11 +170,13 @@ def ask_without_a_credential(shop: InventoryClient) -> None:
     before = shop.digest()
     secrets = SKU, NAME, LOCATION, f"{QUANTITY:,}", f">{QUANTITY}<", f":{QUANTITY}", os.getcwd()
     answered = set()
+    context = ssl.create_default_context(cafile="shop/page-certificate.pem")
     requests = list(every_route())
     for method, path, body, media in requests:
         # Naming loopback as the host must not pass for a request from this machine.
-        for host in f"{ADDRESS}:8080", "localhost:8080":
-            with closing(HTTPConnection(ADDRESS, 8080, timeout=DEADLINE_S)) as connection:
+        for host in f"{ADDRESS}:8443", "localhost:8080":
+            connection = HTTPSConnection(ADDRESS, 8443, timeout=DEADLINE_S, context=context)
+            with closing(connection):
                 sent = None if method in ("GET", "HEAD") else body
                 connection.request(method, path, sent, {"Host": host, "Content-Type": media})
                 response = connection.getresponse()
@@ -197,7 +206,9 @@ def main(part: str) -> None:
             return
         with sync_playwright() as playwright:
             expect.set_options(timeout=DEADLINE_S * 1000)
-            page = launch(playwright).new_page(viewport=SCREEN, locale="en")
+            page = launch(playwright).new_page(
+                viewport=SCREEN, locale="en", ignore_https_errors=True
+            )
             use_a_phone(shop, page)
 
 

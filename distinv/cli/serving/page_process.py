@@ -1,4 +1,4 @@
-"""The child process of `distinv serve --web`: `distinv web` on a socket of its parent.
+"""The child process of `distinv serve --web`: `distinv web` on the sockets of its parent.
 
 The first line of standard input holds the settings, so that the process list shows no credential.
 Each further line is a new status of the server's backups. The input ends when the parent stops or
@@ -23,6 +23,7 @@ import msgspec
 from distinv._util.concurrency.children import input_lines
 from distinv.backups.status import BackupStatus
 from distinv.cli.serving import web, woocommerce
+from distinv.cli.serving.https import Https
 from distinv.errors import ConfigError
 from distinv.wire.key_file import load_secret
 
@@ -34,7 +35,7 @@ class PageSettings(NamedTuple):
     arguments: list[str]
     """Options of `distinv web`."""
     credential: str | None
-    shared_socket: str
+    shared_sockets: list[str]
     link_credential: str | None
     data_dir: str
 
@@ -50,6 +51,12 @@ def _open_socket(shared: str) -> socket.socket:
     if sys.platform == "win32":
         return socket.fromshare(bytes.fromhex(shared))
     return socket.socket(fileno=int(shared))
+
+
+def https_of(sockets: list[socket.socket], options: argparse.Namespace, data: str) -> Https | None:
+    """Return the HTTPS port of the page's sockets, which follows the plain one if it exists."""
+    path = Path(data, "page-certificate.pem")
+    return Https(sockets[1], options, path) if len(sockets) > 1 else None
 
 
 class _Parent:
@@ -88,8 +95,8 @@ def main() -> None:
         options.shop = woocommerce.shop_of(options)
     except ConfigError as error:  # The key file has gone since the server started.
         logging.getLogger("distinv").error("the page runs without its link: %s", error)
-    with _open_socket(settings.shared_socket) as listening:
-        web.serve_on(listening, options)
+    sockets = [_open_socket(shared) for shared in settings.shared_sockets]
+    web.serve_on(sockets[0], https_of(sockets, options, settings.data_dir), options)
 
 
 if __name__ == "__main__":

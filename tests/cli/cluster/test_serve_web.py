@@ -17,7 +17,7 @@ from support.cli.shop_command import page_url, serve
 
 from distinv import new_key
 from distinv.cli.main import main, make_parser
-from distinv.cli.serving import page, web
+from distinv.cli.serving import https, page, web
 from distinv.credentials import make_claims, write_credential
 from distinv.errors import ConfigError
 from distinv.testing.ports import free_port
@@ -153,15 +153,15 @@ def test_page_without_a_key_listens_only_on_loopback(
 
 
 def announce(monkeypatch, *, given, bound, interfaces=(), as_json=False):
-    """Print the page's addresses, for a socket that pretends to listen on the network."""
+    """Print the addresses of a plain socket that pretends to listen on the network."""
     addresses = [IPv4Interface(each) for each in ("127.0.0.1/8", *interfaces)]
-    monkeypatch.setattr(page, "ipv4_interfaces", lambda: addresses)
+    monkeypatch.setattr(https, "ipv4_interfaces", lambda: addresses)
     monkeypatch.setattr(page, "current_key", lambda _: b"key")
     listening = SimpleNamespace(getsockname=lambda: (bound, 8080))
     monkeypatch.setattr(web, "listen", lambda _: listening)
     assert page.listen_for_page(given, has_key=True) is listening
-    options = Namespace(web=given, json=as_json)
-    page.PageSupervisor(listening, SimpleNamespace(name="shop"), options, None)._announce()
+    options = Namespace(web=given, json=as_json, data="shop")
+    page.PageSupervisor([listening], SimpleNamespace(name="shop"), options, None)._announce()
 
 
 @pytest.mark.parametrize(
@@ -175,14 +175,13 @@ def announce(monkeypatch, *, given, bound, interfaces=(), as_json=False):
     ],
 )
 def test_server_lists_the_addresses_for_other_devices(
-    monkeypatch, capsys, caplog, given, bound, url, network_hosts
+    monkeypatch, capsys, given, bound, url, network_hosts
 ):
     interfaces = "192.168.1.20/24", "169.254.3.4/16", "10.0.0.5/8"
     announce(monkeypatch, given=given, bound=bound, interfaces=interfaces, as_json=True)
     event = json.loads(capsys.readouterr().out)
     assert event["url"] == url
     assert event["network_urls"] == [f"http://{host}:8080" for host in network_hosts]
-    assert caplog.text.count("no HTTPS") == bool(network_hosts)
 
 
 def test_machine_without_an_address_still_serves_its_page(monkeypatch, capsys):
