@@ -16,7 +16,7 @@ NO_DEFAULT = {
     *("sku", "location", "state", "kind", "below", "since", "reservation", "name"),
     *("servers", "partitions", "log", "metrics", "data", "force", "may", "show", "file"),
     *("remember", "columns", "refused", "reader"),
-    *("woocommerce", "answer", "accept", "tls_key"),
+    *("woocommerce", "answer", "accept", "tls_key", "notify"),
     *("seed", "schedule", "inject_bug", "record", "diagram", "history", "check"),
 }
 """Optional arguments, such as filters, for which omitting the value may select no default."""
