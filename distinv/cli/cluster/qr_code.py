@@ -14,7 +14,7 @@ from distinv.errors import ConfigError
 from distinv.transport.resolve import is_loopback
 from distinv.transport.sockets import canonical_host
 
-_EXAMPLE = "the address that `distinv serve --web` prints, such as http://192.168.1.20:8080"
+_EXAMPLE = "the address that `distinv serve --web` prints, such as https://192.168.1.20:8443"
 _WILDCARDS = ("0.0.0.0", "0", "::", "*")
 _BLOCKS = "▀▄█"
 _CHARACTERS = {(0, 0): " ", (255, 0): "▀", (0, 255): "▄", (255, 255): "█"}
