@@ -110,6 +110,7 @@ def test_sanitizing_tests_account_for_every_command(distinv: CommandLine) -> Non
     known = {*TABLES, *BY_NUMBER, *NO_NAMES, *OF_SERVERS, *OF_TESTS, "top", "shortfalls", "undo"}
     known.add("dispatch")  # It prints the same receipt as `transfer`.
     known.add("take-back")  # It prints the same receipt as `reverse`.
+    known |= {"notify", "woocommerce"}  # They print only through `say`, which sanitizes.
     assert known == set(commands)
 
 
