@@ -91,7 +91,7 @@ def _add_credential(commands: Commands) -> None:
         "--qr",
         metavar="URL",
         help="print a QR code that signs a phone in to the live page at this address, such as "
-        "http://192.168.1.20:8080; the code replaces the text on standard output "
+        "https://192.168.1.20:8443; the code replaces the text on standard output "
         "(default: no code)",
     )
     parser.add_argument(

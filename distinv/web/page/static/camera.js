@@ -40,6 +40,8 @@ class Camera {
   video = this.panel.querySelector("video");
   inView = new CodesInView();
   isOn = true;
+  decodedAt = null; // When the previous frame was taken, unless it was lost.
+  refusedCode = null;
 
   async open(button) {
     this.button = button;
@@ -66,26 +68,40 @@ class Camera {
     await new Promise((resolve) => this.video.requestVideoFrameCallback(resolve));
     if (!this.isOn) return;
     const interval = pause(FRAME_MS);
+    const takenAt = performance.now();
+    const elapsedMs = this.decodedAt === null ? FRAME_MS : Math.max(FRAME_MS, takenAt - this.decodedAt);
     const { codes, isRefused } = await decode(this.video);
     if (!this.isOn) return;
+    this.decodedAt = codes ? takenAt : null;
     if (isRefused) this.fail("refused");
-    else if (codes) this.take(codes);
+    else if (codes) this.take(codes, elapsedMs);
     else this.warn("unreachable");
     await interval;
   }
 
-  take(codes) {
+  take(codes, elapsedMs) {
     // A scan would use a total that is half typed, or take the cursor out of a quantity.
     const focused = document.activeElement;
     const isTyping = focused === this.field ? focused.value : focused.matches(TEXT_FIELDS);
-    const code = this.inView.see(codes, !isTyping);
+    const code = this.inView.see(codes, elapsedMs);
     if (codes[0] === "") return this.warn("unusable");
-    this.panel.dataset.state = isTyping ? "typing" : "aim";
+    if (isTyping) return this.refuseWhileTyping(code);
+    this.refusedCode = null;
+    // A total that was typed after its code was counted would go to the next item.
+    if (this.panel.dataset.state === "typing" && this.inView.counted.has(codes[0])) beep();
+    if (code) this.inView.count(code, codes);
+    this.panel.dataset.state = this.inView.counted.size ? "counted" : "aim";
     if (!code) return;
     byId("camera-code").textContent = code;
     this.panel.animate({ backgroundColor: "var(--good)", offset: 0 }, FLASH_MS);
     if (this.button.dataset.camera !== "many") this.close();
     typeCode(this.field, code);
+  }
+
+  refuseWhileTyping(code) {
+    this.panel.dataset.state = "typing";
+    if (code && code !== this.refusedCode) beep();
+    this.refusedCode = code ?? this.refusedCode;
   }
 
   warn(state) {

@@ -142,6 +142,23 @@ def test_camera_waits_for_a_total_that_is_being_typed(shop):
     assert counted(shop, phone, count) == [46]
 
 
+def test_camera_beeps_if_typing_keeps_a_code_or_a_total_from_counting(shop):
+    count = shop.client.open_count()
+    phone = open_camera(shop, f"/ui/stocktake?id={count.id}", _SCRIPT_RESULTS)
+    phone.page.evaluate("() => { window.beeps = 0; window.beep = () => beeps++; }")
+    show(phone, SEEN, SEEN)
+    expect(message(phone)).to_contain_text("take this code away")
+    phone.page.get_by_label("Total (optional)").fill("46")
+    show(phone, SEEN)
+    phone.page.locator("#camera video").click()
+    show(phone, SEEN, SEEN)
+    assert phone.page.evaluate("beeps") == 1
+    phone.page.get_by_label("Total (optional)").focus()
+    show(phone, *[{"codes": ["TEA"]}] * 5)
+    assert phone.page.evaluate("beeps") == 2
+    assert counted(shop, phone, count) == [1]
+
+
 def test_camera_flashes_for_a_code_and_beeps_if_it_is_unknown(shop):
     phone = open_camera(shop, "/ui/scan?kind=delivery", _SCRIPT_RESULTS)
     phone.page.evaluate("""() => {

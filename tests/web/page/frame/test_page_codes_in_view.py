@@ -11,7 +11,7 @@ from distinv.web.page.frame.rendering import STATIC
 pytestmark = needs_node
 
 # Each word is a frame, and each letter a code. The first is at the center, and "-" is no code.
-# A star marks a frame during which the person types.
+# A star marks a frame during which the person types, and a tilde one that took 1.5 s.
 CASES = {
     "a code that stays": ("A " * 50, "A"),
     "a single frame": ("A - - A - A", ""),
@@ -20,6 +20,9 @@ CASES = {
     "a gap of a second": ("A A - - - - - - A A", "AA"),
     "gaps that a single frame separates": ("A A - - - - - A - - - - - A A", "A"),
     "one code after another": ("A A B B B B B B", "AB"),
+    "codes in quick succession": ("A A A A B B B B C C C D D D D", "ABCD"),
+    "a gap on a slow line": ("A A -~ -~ -~ A A", "AA"),
+    "two blurred frames on a slow line": ("A A -~ -~ A A", "A"),
     "a misread in two frames": ("A A X X A A", "A"),
     "a code that is shown during typing": ("A* A* A* - B* B* B", "B"),
     "a code that leaves during typing": ("A A -* -* -* -* -* -* A A", "AA"),
@@ -34,7 +37,11 @@ for (const frames of JSON.parse(process.argv[1])) {
   const rule = new CodesInView();
   let counted = "";
   for (const frame of frames.trim().split(" ")) {
-    counted += rule.see(frame.match(/[A-Z]/g) ?? [], !frame.endsWith("*")) ?? "";
+    const codes = frame.match(/[A-Z]/g) ?? [];
+    const code = rule.see(codes, frame.endsWith("~") ? 1500 : FRAME_MS);
+    if (!code || frame.endsWith("*")) continue;
+    rule.count(code, codes);
+    counted += code;
   }
   console.log(counted);
 }
