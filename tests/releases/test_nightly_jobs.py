@@ -1,6 +1,6 @@
 """An import job that gives the right stock on release 0.3, 0.4 or 0.5 gives it today too.
 
-It may need the answers that the changelog's upgrade steps name: the time of an undated stock list,
+It may need the answers that the manual's upgrade steps name: the time of an undated stock list,
 and that an extra column or a subheading does not matter. Any other stop is a failure.
 
 Set DISTINV_NIGHTLY_SEEDS=0:300 to run more jobs, and pass `-s` to see how many were right.

@@ -46,7 +46,7 @@ from distinv.wire.versions import Since
 
 _NO_LIMITS = (
     "release 0.1 did not record its limits, so the new cluster has the default ones. If you had "
-    'changed any, do not start it; see "From 0.1" in docs/run/upgrading-from-0x.md'
+    'changed any, do not start it; see "From 0.1" in docs/reference/upgrade-steps.md'
 )
 
 
