@@ -3,8 +3,9 @@
     python tools/generate_reference.py
 
 Each page has a template in tools/reference, which holds its handwritten text. A paragraph such as
-`{{ settings Timing }}` is replaced by the result of that function in `PARTS`. New methods, commands
-and settings appear without a change to a template. This script requires the `test` extra.
+`{{ settings Timing }}` is replaced by the result of that function in `PARTS`. New commands and
+settings appear without a change to a template, but a new method of the client needs a group in
+api.md.in. This script requires the `test` extra.
 
 It also rewrites the tables of commands and operations in the manual; see `reference.operations`.
 """
@@ -30,7 +31,7 @@ PARTS: dict[str, Callable[..., str]] = {
     "commands": command_line.commands,
     "settings": settings.settings_table,
 }
-_PART = re.compile(r"^\{\{ (?!contents|other-methods)(\S+)([^}]*)\}\}$", re.MULTILINE)
+_PART = re.compile(r"^\{\{ (?!contents)(\S+)([^}]*)\}\}$", re.MULTILINE)
 
 
 def render(page: str) -> str:
@@ -38,8 +39,7 @@ def render(page: str) -> str:
     template = (TEMPLATES / f"{page}.in").read_text("utf-8")
     text = _PART.sub(lambda found: PARTS[found[1]](*found[2].split()), template)
     text = re.sub(r'"([\w ]+)"\s+in\s+the\s+manual', _link_to_section, text)
-    # These two parts depend on the rest of the page.
-    text = re.sub(r"\{\{ other-methods \}\}\n\n", lambda _: python_api.other_methods(text), text)
+    # The contents depend on the rest of the page.
     text = text.replace("{{ contents }}", contents(text.partition("{{ contents }}")[2]))
     if page == "api.md":
         text = python_api.with_links(text)

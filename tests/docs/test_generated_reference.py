@@ -5,7 +5,7 @@ import inspect
 import re
 
 import pytest
-from generate_reference import OUTPUT, PAGES, render
+from generate_reference import OUTPUT, PAGES, TEMPLATES, render
 from reference import command_line, operations, python_api, settings
 from reference.source import in_class
 
@@ -35,19 +35,43 @@ def test_table_of_operations_is_current(page: str) -> None:
         pytest.fail(f"{page} is outdated: run `python tools/generate_reference.py`")
 
 
-def test_every_public_name_and_client_method_has_an_entry() -> None:
-    methods = {
+def client_methods() -> set[str]:
+    return {
         name
         for name, member in inspect.getmembers(distinv.InventoryClient)
         if not name.startswith("_") and ":meta private:" not in member.__doc__
     }
-    assert not {*distinv.__all__, *methods} - entries(API).keys(), "see tools/reference/api.md.in"
 
 
-@pytest.mark.slow
-def test_method_without_a_topic_is_still_listed() -> None:
-    section = python_api.other_methods(API.replace("### `ship`", ""))
-    assert list(entries(section)) == ["ship"]
+def method_groups() -> dict[str, list[str]]:
+    """Return the methods of each section of the API reference's template that lists any."""
+    template = (TEMPLATES / "api.md.in").read_text("utf-8")
+    groups = {}
+    for section in template.split("\n## "):
+        listed = " ".join(re.findall(r"\{\{ methods ([^}]*)\}\}", section))
+        if listed:
+            groups[section.splitlines()[0]] = listed.split()
+    return groups
+
+
+def test_every_public_name_and_client_method_has_an_entry() -> None:
+    missing = {*distinv.__all__, *client_methods()} - entries(API).keys()
+    assert not missing, "see tools/reference/api.md.in"
+
+
+def test_every_client_method_is_in_exactly_one_group() -> None:
+    grouped = [name for group in method_groups().values() for name in group]
+    assert sorted(grouped) == sorted(client_methods()), "see tools/reference/api.md.in"
+
+
+def test_api_reference_has_the_common_methods_first_and_administration_last() -> None:
+    introduction = API.partition("\n## ")[0]
+    common = set(re.findall(r"^\| \[`(\w+)`\]\(#\1\)", introduction, re.MULTILINE))
+    assert len(common) == 12
+    assert common <= client_methods()
+    is_administration = [title.startswith("Administration") for title in method_groups()]
+    assert any(is_administration)
+    assert is_administration == sorted(is_administration)
 
 
 def test_methods_show_their_own_parameters_and_link_to_the_common_options() -> None:

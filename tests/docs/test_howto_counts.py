@@ -128,7 +128,9 @@ def test_merge_and_rename_move_the_counted_stock(office, sign_in):
 @pytest.mark.slow
 def test_flash_sale_sells_only_the_counted_units_in_whole_baskets(office, sign_in):
     shop = sign_in("till", "main")
-    sell_basket = guide("sell_basket")
+    page = blocks(DOCS / "use/inventory.md")
+    (block,) = [each for each in page if "def sell_basket(" in each.text]
+    sell_basket = block.execute()["sell_basket"]
 
     def sell(number):
         return sell_basket(shop, f"order-{number}", {"MUG": 1, "CONSOLE": 1})

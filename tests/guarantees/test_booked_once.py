@@ -15,8 +15,8 @@ entry may meet only these questions:
   `against="auto"` names none.
 - Whether a count included it, if a count since its record began has found a surplus of its items.
 
-The model leaves out the entries that distinv cannot recognize. docs/start/limits.md lists the
-first five:
+The model leaves out the entries that distinv cannot recognize. docs/reference/entry-limits.md
+lists the first five:
 
 1. A delivery is entered again by hand only against its record, and only if it has a note number or
    the record is finished. It is imported again only if it has a number or names its record.

@@ -2,7 +2,7 @@
 
 An owner answers each question truthfully. On Sunday night, an item is wrong if its books differ
 from the shelf by another amount than a week before. Items with paperwork outstanding are judged
-later. An item may go wrong only in a way that docs/start/limits.md names.
+later. An item may go wrong only in a way that docs/reference/entry-limits.md names.
 
 Set DISTINV_IMPORT_WEEKS to run that many fresh weeks, and DISTINV_IMPORT_SEED to repeat them.
 With `-s`, the output ends with a summary.

@@ -209,8 +209,8 @@ def test_parts_of_a_mixed_shipment_add_up_to_its_opposite(seed):
 
 
 def test_manual_lists_exactly_the_reasons_with_a_meaning():
-    manual = (Path(__file__).parents[3] / "docs/use/reading.md").read_text(encoding="utf-8")
-    section = manual.split("### Reasons\n")[1].split("\n#")[0]
+    manual = (Path(__file__).parents[3] / "docs/reference/ledger.md").read_text(encoding="utf-8")
+    section = manual.split("## Reasons\n")[1].split("\n#")[0]
     cells = [line.split("|")[1] for line in section.splitlines() if line.startswith("| `")]
     assert set("".join(cells).split("`")[1::2]) == set(reasons.MEANINGS)
 
