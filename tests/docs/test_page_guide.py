@@ -19,10 +19,11 @@ def anyio_backend():
     return jumping_clock("asyncio")
 
 
-@pytest.mark.parametrize("guide", ["page.md", "web-shop.md"])
-def test_labels_in_the_guide_exist_on_the_live_page(guide):
+@pytest.mark.parametrize("folder", ["use", "reference"])
+@pytest.mark.parametrize("name", ["page.md", "web-shop.md"])
+def test_labels_in_the_manual_exist_on_the_live_page(folder, name):
     labels = LANGUAGES["de"].texts
-    text = " ".join((DOCS / "use" / guide).read_text("utf-8").split())
+    text = " ".join((DOCS / folder / name).read_text("utf-8").split())
     quoted = set(re.findall(r'"(.*?)…?"', text))
     assert quoted
     assert quoted - labels.keys() == set()
