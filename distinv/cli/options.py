@@ -236,9 +236,10 @@ def transport_of(
 ) -> TransportFactory:
     """Return the factory of the chosen transport, wrapped in `faulty` if faults are requested."""
     from distinv.plugins.manager import plugins_with
+    from distinv.plugins.references import load_choice
     from distinv.transport.faulty import STEERING_VARIABLE, FaultyFactory, faulty
 
-    choice = default if options.transport is None else options.transport
+    choice = default if options.transport is None else load_choice("transport", options.transport)
     factory: TransportFactory = plugins_with(()).load("transport", choice)
     wants_faults = options.loss or os.environ.get(STEERING_VARIABLE)
     has_faults = isinstance(plugins_with(()).transport(choice), FaultyFactory)
@@ -349,6 +350,7 @@ def make_client(
     """Create a client from the options, with the given key or credential."""
     from distinv.client.client import InventoryClient
     from distinv.credentials import Credential
+    from distinv.plugins.references import load_choice
 
     return InventoryClient(
         cluster or options.cluster,
@@ -356,7 +358,7 @@ def make_client(
         key=key,
         insecure=options.insecure,
         servers=servers_of(options),
-        discovery=options.discovery,
+        discovery=load_choice("discovery", options.discovery),
         timeout=options.timeout,
         transport=client_transport_of(options),
         config=config_of(options),

@@ -44,7 +44,8 @@ from distinv.config import Config, FaultSettings, lan
 from distinv.discovery.beacon import LOOPBACK_BROADCAST
 from distinv.discovery.environment import SERVERS_VARIABLE
 from distinv.entry import NodeId
-from distinv.errors import ConfigError, Unavailable
+from distinv.errors import ConfigError, PluginError, Unavailable
+from distinv.plugins.references import LOADED, loaded_choice
 from distinv.testing.ports import ReservedPorts
 from distinv.testing.server_process import (
     TIMEOUT_S,
@@ -156,11 +157,15 @@ class ServerProcesses:
                 UDP, so with any other transport every process is given the servers' addresses.
 
         Raises:
-            PluginError: The transport is unknown.
+            PluginError: The transport is unknown, or a plugin is given as `MODULE:NAME`.
             ServerFailed: No port is free.
         """
         self.transport = transport
         _transport_factory(transport)
+        for kind, choice in ("election", election), ("multicast", multicast):
+            # The servers would run any code that their command line names.
+            if ":" in choice and (kind, choice) not in LOADED:
+                raise PluginError(f"unknown {kind} {choice!r}; give the name of an installed one")
         self.cluster = f"{cluster}-{secrets.token_hex(3)}"
         under_test.add_test_cluster(self.cluster)
         if key is not None:
@@ -548,7 +553,7 @@ class ServerProcesses:
 def _transport_factory(name: str | None) -> TransportFactory:
     from distinv.plugins.manager import plugins_with  # Importing pluggy is slow.
 
-    return plugins_with(()).transport("udp" if name is None else name)
+    return plugins_with(()).transport("udp" if name is None else loaded_choice("transport", name))
 
 
 def _environment() -> dict[str, str]:

@@ -3,6 +3,7 @@
 import ast
 import os
 import re
+import runpy
 import secrets
 import shutil
 import signal
@@ -121,6 +122,30 @@ def test_till_starts_scans_and_voids_offline(tmp_path: Path) -> None:
         with Till(office, "till-7", journal=tmp_path / "till" / "till-7.db") as till:
             assert till.sync()
         assert (office.available("MUG"), office.available("TEA")) == (7, 750)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("source", ["lowest_id_election.py", "lowest_id_election"])
+def test_node_takes_an_election_from_a_file_or_a_module(source: str, tmp_path: Path) -> None:
+    cluster = f"shop-{secrets.token_hex(4)}"
+    (tmp_path / "node").mkdir()
+    shutil.copy(EXAMPLES / "plugins/lowest_id_election.py", tmp_path / "node")
+    node = tmp_path, cluster, "node", "data", "--expect", "1", "--election"
+    with copied(*node, f"{source}:Missing") as mistaken:
+        assert "cannot load the election" in output_of(mistaken, status=1)
+    with (
+        copied(*node, f"{source}:LowestId"),
+        InventoryClient(cluster, timeout=MAX_WAIT_S) as client,
+    ):
+        client.put_item("MUG")
+        assert [server.election for server in client.status()] == ["LowestId"]
+
+
+def test_node_names_the_extra_for_trio(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setitem(sys.modules, "trio", None)
+    monkeypatch.setattr(sys, "argv", ["node.py", str(tmp_path), "--backend", "trio"])
+    with pytest.raises(SystemExit, match=r"pip install 'distinv\[trio\]'"):
+        runpy.run_path(str(EXAMPLES / "node.py"), run_name="__main__")
 
 
 def run_suites(directory: Path, selection: dict[str, str]) -> None:

@@ -24,6 +24,7 @@ from distinv.discovery.guarded import GuardedDiscovery
 from distinv.entry import NodeId
 from distinv.errors import BadDatagram, ConfigError, PluginError
 from distinv.plugins.manager import Plugins
+from distinv.plugins.references import load_choice
 from distinv.transport.addresses import choose_binding
 from distinv.transport.api import Address, Datagram, TransportContext, TransportFactory
 from distinv.transport.hosting import open_transport
@@ -164,7 +165,8 @@ class BeaconListener:
 
         Any other discovery may be a registry, which would list this process as a server.
         """
-        factory: DiscoveryFactory = Plugins().load("discovery", self.discovery or "beacon")
+        choice = load_choice("discovery", self.discovery or "beacon")
+        factory: DiscoveryFactory = Plugins().load("discovery", choice)
         found = await factory(context)
         if getattr(found, "medium", None) is None:
             return found

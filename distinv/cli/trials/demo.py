@@ -76,7 +76,10 @@ def add_to(commands: Commands) -> None:
     parser.add_argument("--servers", metavar="N", type=count, default=3, help="number of servers")
     parser.add_argument("--orders", metavar="N", type=count, default=2_000, help="number of orders")
     parser.add_argument(
-        "--election", metavar="NAME", default="bully", help="election plugin, such as bully or ring"
+        "--election",
+        metavar="NAME",
+        default="bully",
+        help="election plugin, such as bully, ring, FILE.py:CLASS or MODULE:CLASS",
     )
     parser.add_argument(
         "--transport",
@@ -141,8 +144,11 @@ async def _run_scenario(
     from attrs import asdict
 
     from distinv.cli.trials import demo_shop
+    from distinv.plugins.references import load_choice
     from distinv.testing.processes import ServerProcesses
 
+    load_choice("election", options.election)
+    load_choice("transport", options.transport)
     servers = ServerProcesses(
         options.servers,
         election=options.election,

@@ -38,8 +38,13 @@ def add_to(commands: Commands) -> None:
         metavar="NAME=VALUE",
         action="append",
         default=[],
-        help="override a simulation setting, such as multicast=group, or election=NAME for an "
-        "installed plugin (can be repeated)",
+        help="override a simulation setting, such as multicast=group (can be repeated)",
+    )
+    parser.add_argument(
+        "--election",
+        metavar="NAME",
+        help="election plugin, such as ring, FILE.py:CLASS or MODULE:CLASS; short for --set "
+        "election=NAME (default: the seed decides)",
     )
     bug = parser.add_mutually_exclusive_group()
     bug.add_argument(
@@ -108,8 +113,24 @@ def _add_comparison(parser: argparse.ArgumentParser) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
+    if options.election is not None:
+        options.set = [*options.set, f"election={options.election}"]
     with tracebacks_on_error():
+        _load_plugins(options)
         return _run(options)
+
+
+def _load_plugins(options: argparse.Namespace) -> None:
+    """Load the code that the options name. The simulator itself accepts only loaded code."""
+    from distinv.plugins.references import load_choice
+
+    for setting in options.set:
+        name, _, choice = setting.partition("=")
+        if name in ("election", "multicast"):
+            load_choice(name, choice)
+    if options.compare is not None:
+        for choice in options.compare.split(","):
+            load_choice("election", choice)
 
 
 def _run(options: argparse.Namespace) -> int:

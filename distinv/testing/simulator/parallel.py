@@ -4,6 +4,8 @@ from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ProcessPoolExecutor
 from multiprocessing import get_context
 
+from distinv.plugins.references import LOADED, load_choice
+
 
 def map_in_processes[Task, Result](
     run: Callable[[Task], Result], tasks: Sequence[Task], jobs: int | None
@@ -13,9 +15,16 @@ def map_in_processes[Task, Result](
         yield from map(run, tasks)
         return
     # The default, a fork server, fails if the path of the temporary directory is long.
-    with ProcessPoolExecutor(jobs or None, get_context("spawn")) as workers:
+    context = get_context("spawn")
+    with ProcessPoolExecutor(jobs or None, context, _load_plugins, (list(LOADED),)) as workers:
         try:
             yield from workers.map(run, tasks)
         except BaseException:
             workers.shutdown(wait=False, cancel_futures=True)
             raise
+
+
+def _load_plugins(references: list[tuple[str, str]]) -> None:
+    """Load, in a worker, the code that its parent's command line has named."""
+    for kind, choice in references:
+        load_choice(kind, choice)

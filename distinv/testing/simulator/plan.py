@@ -7,8 +7,10 @@ from typing import Any
 import attrs
 from attrs import evolve, frozen
 
+from distinv._util.platforms import command_line
 from distinv.errors import ConfigError
 from distinv.plugins.manager import plugins_with
+from distinv.plugins.references import LOADED
 from distinv.testing.simulator.cluster.cluster import LEADER
 from distinv.testing.simulator.cluster.server_store import DAMAGES
 from distinv.testing.simulator.cluster.settings import (
@@ -112,7 +114,7 @@ class Plan(PlanSettings):
         `whole` is the unmodified plan for the same seed.
         """
         options = [
-            f"--set {name}={getattr(self, name)}"
+            command_line(["--set", f"{name}={getattr(self, name)}"])
             for name in SETTINGS
             if getattr(self, name) != getattr(whole, name)
         ]
@@ -196,6 +198,8 @@ _CHOICES = {
 
 def _check_choice(name: str, text: str) -> None:
     """Accept the simulator's own choices. Load the installed plugins only for another name."""
+    if (name, text) in LOADED:
+        return
     choices = list(_CHOICES[name])
     if text not in choices and name in ("election", "multicast"):
         choices += [plugin for plugin in plugins_with(()).names(name) if plugin not in choices]

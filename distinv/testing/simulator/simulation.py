@@ -21,6 +21,7 @@ from distinv.multicast.api import MulticastFactory
 from distinv.multicast.fanout import fanout
 from distinv.multicast.group import group
 from distinv.plugins.manager import plugins_with
+from distinv.plugins.references import loaded_choice
 from distinv.testing.election_report import ElectionReport
 from distinv.testing.simulator.checks.history import SafetyViolation
 from distinv.testing.simulator.cluster.cluster import SimCluster
@@ -134,9 +135,10 @@ class Simulation:
     ) -> None:
         # The simulator's own names come first, so that no installed plugin changes a seed's run.
         if election is None and plan.election not in ELECTIONS:
-            election = plugins_with(()).load("election", plan.election)
+            election = plugins_with(()).load("election", loaded_choice("election", plan.election))
         if multicast is None and plan.multicast not in MULTICASTS:
-            multicast = plugins_with(()).load("multicast", plan.multicast)
+            choice = loaded_choice("multicast", plan.multicast)
+            multicast = plugins_with(()).load("multicast", choice)
         self._has_plugin = bool(election or multicast)
         if self._has_plugin:  # The given plugin must stay in use on every server.
             has_scripted_switches = plan.switching and schedule is not None

@@ -14,6 +14,7 @@ from pathlib import Path
 import msgspec
 
 import distinv
+from distinv._util.platforms import command_line
 from distinv.errors import ConfigError
 from distinv.testing.simulator.faults.kinds import KINDS
 from distinv.testing.simulator.injected_bugs import INJECTED_BUGS
@@ -208,7 +209,7 @@ def _digest_of(digests: Iterable[str]) -> str:
 def _run_chunk(variant: Variant, settings: Sequence[str], seeds: range) -> ChunkResult:
     started = time.perf_counter()
     runs = [variant.simulate(seed, variant.draw(seed).changed(settings)) for seed in seeds]
-    options = [f"--set {setting}" for setting in settings]
+    options = [command_line(["--set", setting]) for setting in settings]
     struck = [each.plan.faults[number] for each in runs for number in each.struck]
     return ChunkResult(
         first=seeds[0],
