@@ -1,4 +1,6 @@
 # Three servers and the HTTP API. See docs/run/kubernetes.md.
+# Create a new cluster once, by hand, with `distinv init`. Never add that command or --expect here:
+# pods that have lost their volumes would then open an empty shop.
 apiVersion: v1
 kind: Service
 metadata:
@@ -69,7 +71,6 @@ spec:
             - --name=$(POD_NAME)
             - --data=/data/node
             - --key=/etc/distinv/key
-            - --expect=3
             - --discovery=dns:distinv
             - --metrics=0.0.0.0:9747
             - --log-format=json

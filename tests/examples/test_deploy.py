@@ -74,6 +74,12 @@ def test_kubernetes_never_takes_down_a_second_server():
     assert (budget["maxUnavailable"], budget["selector"]) == (1, servers["selector"])
 
 
+def test_kubernetes_never_creates_the_cluster():
+    """After the loss of all volumes, the servers must wait instead of opening an empty shop."""
+    manifest = list(yaml.safe_load_all((DEPLOY / "kubernetes.yaml").read_text()))
+    assert re.findall(r"--expect|\binit", json.dumps(manifest)) == []
+
+
 def test_server_unit_starts_after_the_clock_is_synchronized():
     after = re.search(r"^After=(.*)", (DEPLOY / "distinv.service").read_text(), re.MULTILINE)
     assert "time-sync.target" in after[1].split()
