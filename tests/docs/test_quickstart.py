@@ -3,6 +3,7 @@
 import ast
 import sys
 from collections.abc import Iterator
+from itertools import count
 from typing import Any
 from unittest.mock import Mock
 
@@ -13,6 +14,8 @@ from documents import Block, documented_blocks
 
 from distinv.sync import InventoryClient
 from distinv.testing.processes import ServerProcesses
+
+ORDERS_BEFORE_THE_KILL = 20
 
 
 @pytest.fixture(scope="module")
@@ -31,20 +34,33 @@ def servers(quick_program: tuple[str, str]) -> Iterator[ServerProcesses]:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("block", documented_blocks("program"), ids=str)
-def test_quickstart_program_prints_the_stock(
-    block: Block,
-    servers: ServerProcesses,
+def test_quickstart_programs_sell_through_a_killed_leader(
+    quick_program: tuple[str, str],
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     """The programs must work without a key, because the reader has not created one yet."""
-    monkeypatch.setattr("distinv.client.client.lan", lambda: servers.config)
-    program = block.text.replace('"shop"', repr(servers.cluster))
-    exec(compile(program, str(block), "exec"), {"__name__": "__main__"})
-    sku, available = capsys.readouterr().out.split()
-    assert sku == "85123A"
-    assert available.isdecimal()
+    first_sale, keep_selling = documented_blocks("program")
+    page = first_sale.path.read_text("utf-8")
+    processes = ServerProcesses(3, cluster="sample", program=quick_program)
+    pauses = count(1)
+
+    def run(block: Block) -> str:
+        program = block.text.replace('"sample"', repr(processes.cluster))
+        exec(program.replace("time.sleep(", "pause("), {"pause": pause})
+        return capsys.readouterr().out
+
+    def pause(seconds: float) -> None:
+        if next(pauses) == ORDERS_BEFORE_THE_KILL:
+            portal.call(portal.call(processes.leader).kill)
+
+    with start_blocking_portal() as portal, portal.wrap_async_context_manager(processes):
+        monkeypatch.setattr("distinv.client.client.lan", lambda: processes.config)
+        for _ in range(2):
+            assert f"$ python first_sale.py\n{run(first_sale)}```" in page
+        *_, last_order, stock = run(keep_selling).splitlines()
+        assert f"...\n{last_order}\n{stock}\n```" in page
+        assert len(processes.running) == 2
 
 
 def test_celery_task_sells_a_redelivered_order_once(

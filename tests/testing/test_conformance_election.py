@@ -379,10 +379,10 @@ GIVEN: dict[str, list[dict[str, object]]] = {
 @pytest.mark.slow
 @pytest.mark.parametrize("name", PROPERTIES)
 def test_election_in_the_manual_passes_the_suite(name: str) -> None:
-    text = (ROOT / "docs" / "extend/plugins.md").read_text("utf-8")
+    text = (ROOT / "docs" / "extend/elections.md").read_text("utf-8")
     (block,) = re.findall(r"^<!-- test: election .*? -->\n```python\n(.*?)^```$", text, re.M | re.S)
     defined: dict[str, Any] = {"__name__": "__document__"}
-    exec(compile(block, "plugins.md", "exec"), defined)
+    exec(compile(block, "elections.md", "exec"), defined)
     suite = ElectionSuite.of(defined["RollCall"])()
     for arguments in GIVEN.get(name, [{}]):
         getattr(suite, name)(**arguments)

@@ -372,7 +372,7 @@ def test_suite_fails_for_broken_storage(
     except pytest.skip.Exception as skipped:
         raise AssertionError("the test was skipped instead of failing") from skipped
     rule = raised.value.__notes__[-1].split('"')[1]
-    manual = Path(__file__).parents[2] / "docs/extend/plugins.md"
+    manual = Path(__file__).parents[2] / "docs/reference/plugin-interfaces.md"
     assert f"- **{rule}.**" in manual.read_text("utf-8")
 
 
