@@ -1,7 +1,7 @@
 """Send a till's sales over HTTP, so that it can keep selling while it is offline.
 
 Import this module, or port it to your till's language. `http` is an `httpx.Client` for
-`distinv web`, and `sales` holds the records on the till's disk. "A till" in docs/use/http.md
+`distinv web`, and `sales` holds the records on the till's disk. http_till.md, beside this file,
 describes their fields.
 """
 

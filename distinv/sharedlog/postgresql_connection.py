@@ -58,7 +58,7 @@ SELECT pg_catalog.current_setting('transaction_read_only'), pg_catalog.pg_backen
 """
 _GRANT_WRITING = (
     "ask an administrator to run CREATE SCHEMA distinv AUTHORIZATION <role>, or to grant the "
-    "privileges listed in docs/run/shared-logs.md"
+    "privileges listed in docs/reference/shared-logs.md"
 )
 _GRANT_READING = (
     "to read the log, a role needs USAGE on the schema distinv and SELECT on its tables"

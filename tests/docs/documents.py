@@ -10,6 +10,7 @@ An HTML comment on the line before each Python block says how the block is teste
     <!-- test: program -->    run as a program next to a server (test_quickstart.py)
     <!-- test: hook -->       compared with the signature of a hook
     <!-- test: election X --> executed, and its election X is run in the simulator
+    <!-- test: suite -->      saved beside that election, for pytest (test_elections_page.py)
     <!-- test: interface -->  compared with the methods (tests/inventory/test_client_interfaces.py)
     <!-- test: interface M --> the signatures in module M (test_copied_text.py)
     <!-- test: excerpt F -->  an excerpt of file F (test_snippets.py)

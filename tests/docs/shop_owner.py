@@ -21,9 +21,10 @@ from distinv import PermissionDenied, Unavailable
 from distinv.sync import InventoryClient
 
 QUICK_START = ROOT / "docs/start/quickstart.md"
-OWN_SHOP = ("starting-a-shop", "growing-your-shop-to-three-servers")
+GROWING = ROOT / "docs/run/growing.md"
+OWN_SHOP = ("starting-a-shop",)
 """The sections that are meant to change the reader's shop."""
-INSTALLATION = ("quick-start", "installation")
+INSTALLATION = ("quick-start", "installation", "adding-distinv-to-your-application")
 EXPERIMENTS_IN_GUIDES = (
     ("use/testing.md", "starting-a-trial-cluster"),
     ("run/deployment.md", "embedding-a-server"),
@@ -46,6 +47,7 @@ DEADLINE_S = 120
 _BLOCK = re.compile(r"^```(?P<language>\w+)\n(?P<text>.*?)^```$", re.MULTILINE | re.DOTALL)
 _ROW = re.compile(r"^\| \[`(\w+\.py)`\]\(\w+\.py\) \|(?: `([^`]*)`)?", re.MULTILINE)
 _SERVER = re.compile(r"distinv serve .*--data (\S+)|node\.py (\S+)")
+_RUNS_UNTIL_STOPPED = re.compile(r"distinv web|watcher\.py|for_sale\.py")
 _EMBEDDED = re.compile(r'Cluster\("(\w+)", data_dir="([^"]+)".*cluster\.serve\(\)', re.DOTALL)
 
 
@@ -101,8 +103,9 @@ class Terminals:
         assert done.returncode == 0 or shown, f"`{command}` failed: {done.stderr}"
 
     def type(self, commands: str, section: str) -> None:
-        if commands.count("node.py") > 1:  # These servers replace the single one.
-            self.stop()
+        if "kill " in commands:  # The page says to wait until the new servers are followers.
+            cluster = re.findall(r"--cluster (\S+)", section)[0]
+            eventually_blocking(lambda: count_voters(cluster) == 3, DEADLINE_S)
         for command in commands.splitlines():
             if found := _SERVER.search(command):
                 self._serve(command, found[1] or found[2])
@@ -112,7 +115,7 @@ class Terminals:
                     wait_for_start(cluster, name)
             else:
                 self._wait_for_servers()
-            if "distinv web" in command or "watcher.py" in command:
+            if _RUNS_UNTIL_STOPPED.search(command):
                 self.start(command)
             elif command.startswith("export "):
                 os.environ.update(word.split("=", 1) for word in command.split()[1:])
@@ -123,10 +126,15 @@ class Terminals:
         if "--key" not in commands:  # Servers with a key wait for `distinv init`.
             self._wait_for_servers()
         if "kill " in commands:  # The page says to restart the killed server.
+            processes = self.running.values()
+            eventually_blocking(lambda: any(each.poll() for each in processes), DEADLINE_S)
             for command in list(self.running):
                 self.start(command)
 
-    def save_and_run(self, program: str) -> None:
+    def save_and_run(self, program: str, section: str) -> None:
+        if named := re.search(r"Save this program as `(\w+\.py)`", section):
+            Path(named[1]).write_text(program, "utf-8")  # The section's next command runs it.
+            return
         Path("program.py").write_text(program, "utf-8")
         if found := _EMBEDDED.search(program):
             self.start("python program.py")
@@ -149,6 +157,11 @@ class Terminals:
     def _wait_for_servers(self) -> None:
         while self._joining:
             wait_for_server(*self._joining.pop())
+
+
+def count_voters(cluster: str) -> int:
+    with InventoryClient(cluster, timeout=DEADLINE_S) as client:
+        return sum(server.votes for server in client.cluster().servers)
 
 
 def wait_for_start(cluster: str, name: str) -> None:
@@ -221,7 +234,7 @@ def main() -> None:
                     continue
                 for language, text in steps(section):
                     if language == "python":
-                        experiments.save_and_run(text)
+                        experiments.save_and_run(text, section)
                     else:
                         experiments.type(text, section)
                     after = state_of(shop)
@@ -229,11 +242,9 @@ def main() -> None:
             experiments.stop()
         assert shop.ship({"MUG": 5}).seq == 3
 
-        _, growing = next(steps(sections(QUICK_START)["growing-your-shop-to-three-servers"]))
+        _, growing = next(steps(sections(GROWING)["growing-your-shop-to-three-servers"]))
         own.type(growing, "")
-        eventually_blocking(
-            lambda: sum(server.votes for server in shop.cluster().servers) == 3, DEADLINE_S
-        )
+        eventually_blocking(lambda: count_voters("shop") == 3, DEADLINE_S)
     own.stop()
 
 

@@ -144,11 +144,11 @@ def test_quickstart_creates_each_cluster_and_data_directory_once() -> None:
     """A reader who follows the page from top to bottom still has the earlier clusters."""
     keys: dict[str, str | None] = {}
     directories = []
-    page = ROOT / "docs/start/quickstart.md"
-    before_key, _, _ = page.read_text("utf-8").rpartition("[add a key to your shop]")
-    for command in commands(page):
+    growing = ROOT / "docs/run/growing.md"
+    before_key, _, _ = growing.read_text("utf-8").rpartition("[add a key to your shop]")
+    for command in *commands(ROOT / "docs/start/quickstart.md"), *commands(growing):
         options = command.parse()
-        if command.line > before_key.count("\n"):
+        if command.path == growing and command.line > before_key.count("\n"):
             keys["shop"] = "shop.key"
         if command.words[1] == "restore":
             assert options.cluster not in keys, f"{command} creates a second cluster"

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from importlib import import_module
 
 import pytest
-from documents import DOCS, ROOT, blocks, links
+from documents import DOCS, ROOT, documented_blocks, links
 
 from distinv.sharedlog import relay
 
@@ -76,9 +76,7 @@ def test_plugins_page_shows_the_same_signatures_as_the_source_code(name: str) ->
     exported = [vars(module).get(each) for each in vars(module).get("__all__", ())]
     source = "\n".join(map(inspect.getsource, [module, *filter(inspect.isclass, exported)]))
     page = "\n".join(
-        block.text
-        for block in blocks(DOCS / "extend/plugins.md")
-        if block.mark == f"interface {name}"
+        block.text for block in documented_blocks("interface") if block.mark == f"interface {name}"
     )
     assert page
     assert signatures(ast.parse(page).body) == signatures(ast.parse(source).body)

@@ -17,7 +17,7 @@ def test_first_http_request_goes_to_the_trial_cluster() -> None:
     assert "shop" not in setup
     (port,) = re.findall(r"\$ distinv web --bind 127\.0\.0\.1:(\d+)", setup)
     assert f"$ curl localhost:{port}/ship" in request
-    for other_page in "start/quickstart.md", "use/testing.md":
+    for other_page in "start/quickstart.md", "run/growing.md", "use/testing.md":
         assert f":{port}" not in (DOCS / other_page).read_text("utf-8")
     for sku in re.findall(r'"([A-Z]+)"', request):
         assert f"$ distinv items put {sku}\n" in setup

@@ -23,8 +23,7 @@ def test_experiments_leave_the_running_shop_unchanged(tmp_path: Path) -> None:
 
 def test_no_experiment_or_example_names_the_shop() -> None:
     """This also covers the fragments and the examples that the test above does not run."""
-    # The test above checks that the quick start's client only reads the shop.
-    may_name_the_shop = (*OWN_SHOP, "quick-start", "using-the-python-client")
+    may_name_the_shop = (*OWN_SHOP, "quick-start")
     texts = {
         f"{anchor} in walk {number}": section
         for number, walk in enumerate([*WALKS, sections(DOCS / "start/tutorial.md")])

@@ -137,9 +137,8 @@ class Shop:
         return str(ids[-1])
 
     def _reconcile(self) -> None:
-        (block,) = [
-            each for each in blocks(DOCS / "use/checkout.md") if "_after_restore(" in each.text
-        ]
+        page = blocks(DOCS / "reference/checkout.md")
+        (block,) = [each for each in page if "_after_restore(" in each.text]
         model = Mock()
         model.objects.filter().values_list.return_value = list(WEB_ORDERS)
         imported = {"Checkout": Checkout, "datetime": datetime, "UTC": UTC, "Order": model}

@@ -112,7 +112,8 @@ def test_every_hook_is_documented_with_its_exact_signature() -> None:
 
 def test_return_type_of_hooks_is_documented() -> None:
     (alias,) = re.findall(r"^Named: TypeAlias = (.*)$", inspect.getsource(hookspecs), re.MULTILINE)
-    assert f"`Named[Factory]` is `{alias}`" in (DOCS / "extend/plugins.md").read_text("utf-8")
+    page = (DOCS / "reference/plugin-interfaces.md").read_text("utf-8")
+    assert f"`Named[Factory]` is `{alias}`" in page
 
 
 # --- the library ------------------------------------------------------------------------------

@@ -31,12 +31,12 @@ esac
 DIRECTORIES = {
     "Docker Compose": [f"server-{number}/server-{number}" for number in (1, 2, 3)],
     "Restoring on Kubernetes": [f"data-distinv-{number}/node" for number in range(3)],
-    "systemd": ["machine/node"],
+    "Restoring under systemd": ["machine/node"],
 }
 
 
 def recipe(heading: str) -> str:
-    page = "deployment.md" if heading == "systemd" else "kubernetes.md"
+    page = "recovery.md" if heading == "Restoring under systemd" else "kubernetes.md"
     manual = (ROOT / "docs/run" / page).read_text()
     section = manual.split(f"## {heading}\n")[1].split("\n##")[0]
     blocks = re.findall(r"```\w+\n(.*?)```", section.split("To restore a backup")[1], re.DOTALL)

@@ -11,7 +11,7 @@ from support.polling import eventually_blocking
 pytestmark = [pytest.mark.slow, pytest.mark.extended]
 
 HOSTS = {"one": "10.0.0.11", "two": "10.0.0.12", "three": "10.0.0.13"}
-QUICK_START = sections(DOCS / "start/quickstart.md")
+GROWING = sections(DOCS / "run/growing.md")
 
 
 def commands(text: str, words: str) -> list[str]:
@@ -42,7 +42,7 @@ def test_shop_of_the_readme_gets_a_key_and_grows_to_three_hosts(chain):
     adding_a_key = sections(DOCS / "run/security.md")["adding-a-key-to-a-running-shop"]
     chain.run("one", commands(adding_a_key, "keygen")[0])
     chain.serve("one", commands(adding_a_key, "serve")[0])
-    growing = commands(QUICK_START["growing-your-shop-to-three-servers"], "--key")
+    growing = commands(GROWING["growing-your-shop-to-three-servers"], "--key")
     for host, command in zip(["two", "three"], growing, strict=True):
         chain.serve(host, command)
     chain.wait_for("two", lambda status: len(voters(status)) == 3, "--key shop.key")

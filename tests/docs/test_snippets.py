@@ -26,6 +26,7 @@ MARKS = (
     "program",
     "hook",
     "election",
+    "suite",
     "interface",
 )
 
