@@ -117,7 +117,9 @@ def _status_lines(status: Status) -> Iterator[str]:
     for product in status.sell_out:
         yield f"sells out with --accept {len(status.sell_out)}: {product.sku or product.name}"
     last = format_time(status.last_good_round) if status.last_good_round else "none"
-    problem = "not confirmed" if status.awaits_confirmation else "none"
+    problem = "none"
+    if status.awaits_confirmation:
+        problem = "not confirmed; the link of a server has its own status, on its page"
     yield f"last good round: {last}; problem: {status.problem or problem}"
 
 
