@@ -85,6 +85,8 @@ async def test_export_stops_writing_when_its_caller_leaves(shop, format, tempora
         for number in numbers:
             if number == 700:
                 anyio.from_thread.run(disconnect)
+                # Trio tells the thread of the cancellation only when its task waits for it again.
+                anyio.from_thread.run_sync(lambda: None)
             yield [number]
 
     monkeypatch.setattr(
