@@ -73,7 +73,9 @@ def _rule[**P](name: str) -> Callable[[Callable[P, None]], Callable[P, None]]:
             try:
                 test(*args, **kwargs)
             except Exception as error:
-                error.add_note(f'See the rule "{name}" in docs/reference/plugin-interfaces.md#storage-rules')
+                error.add_note(
+                    f'See the rule "{name}" in docs/reference/plugin-interfaces.md#storage-rules'
+                )
                 raise
 
         return checked

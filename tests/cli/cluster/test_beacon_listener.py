@@ -152,6 +152,7 @@ async def test_listener_uses_the_chosen_discovery_plugin(monkeypatch: pytest.Mon
         lambda: {"elsewhere": open_elsewhere}, specname="distinv_discoveries"
     )
     monkeypatch.setattr("distinv.cli.doctor.beacon_listener.Plugins", lambda: Plugins([plugin]))
+    monkeypatch.setattr("distinv.plugins.manager.plugins_with", lambda _: Plugins([plugin]))
     listener = BeaconListener(lan(), None, "elsewhere:line 2", "shop")
     async with anyio.create_task_group() as group:
         group.start_soon(lambda: listener.listen(insecure=False))
