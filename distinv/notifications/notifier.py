@@ -47,15 +47,6 @@ class Notifier:
         self._lock: object = None
 
     async def run(self, **settings: Any) -> None:
-        client_log = logging.getLogger("distinv.client")
-        level = client_log.level
-        client_log.setLevel(logging.ERROR)  # Each check would log a line.
-        try:
-            await self._run(settings)
-        finally:
-            client_log.setLevel(level)
-
-    async def _run(self, settings: dict[str, Any]) -> None:
         while True:
             try:
                 name = f"{_CLIENT_PREFIX}{self._cluster.node_id:016x}"

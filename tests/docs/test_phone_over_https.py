@@ -31,7 +31,11 @@ SERVE = "serve --data shop --expect 1 --no-backups"
 
 @pytest.fixture(scope="module")
 def folder(tmp_path_factory):
-    return tmp_path_factory.mktemp("shop")
+    folder = tmp_path_factory.mktemp("shop")
+    with pytest.MonkeyPatch.context() as patch:
+        # Servers of later modules must not learn that a cluster named shop has its data here.
+        patch.setenv("XDG_STATE_HOME", str(folder / "state"))
+        yield folder
 
 
 @pytest.fixture(scope="module")

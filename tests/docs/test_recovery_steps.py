@@ -216,6 +216,8 @@ def open_shop(folder: Path, program: Sequence[str]) -> Iterator[Shop]:
     with pytest.MonkeyPatch.context() as patch, ExitStack() as stack:
         patch.chdir(folder)
         patch.setenv("XDG_CONFIG_HOME", str(folder))
+        # A module's fixture would otherwise find the clusters of other modules' fixtures.
+        patch.setenv("XDG_STATE_HOME", str(folder / "state"))
         shop = Shop(stack, patch, program)
         shop.follow(PAGE["stopping-the-shop"])
         yield shop

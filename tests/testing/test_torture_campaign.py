@@ -77,12 +77,15 @@ def test_torture_passes_with_reconfigurations(
     capsys: pytest.CaptureFixture[str], kind: str, count: str
 ) -> None:
     """All servers must be running and agree at the end, even if time runs out during a fault."""
-    status, report = torture(
-        *(capsys, "--duration", "4", "--servers", "3", "--seed", "1", "--clients", "1"),
-        *("--faults", f"{kind},leader_kill"),
-    )
-    assert report["problems"] == []
-    assert (status, report["verdict"]) == (0, "ok")
+    for duration in "4", "16":  # On a busy machine, a short run can end before this kind's turn.
+        status, report = torture(
+            *(capsys, "--duration", duration, "--servers", "3", "--seed", "1", "--clients", "1"),
+            *("--faults", f"{kind},leader_kill"),
+        )
+        assert report["problems"] == []
+        assert (status, report["verdict"]) == (0, "ok")
+        if report[count]:
+            break
     assert report[count] >= 1
 
 
