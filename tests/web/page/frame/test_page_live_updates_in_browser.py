@@ -197,7 +197,7 @@ def woocommerce(tour):
     tour.press("Start the link")
     run_round()
     tour.open("/ui/woocommerce")
-    tour.pause(f"{order} is not booked yet")
+    tour.pause(f"Order woocommerce/{order} is not booked yet")
 
 
 def late_counts(tour):
