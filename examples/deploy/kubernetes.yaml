@@ -60,7 +60,7 @@ spec:
             defaultMode: 288  # 0440
       containers:
         - name: distinv
-          image: distinv:3.0.0
+          image: distinv:4.0.0
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -145,7 +145,7 @@ spec:
             defaultMode: 288  # 0440
       containers:
         - name: distinv
-          image: distinv:3.0.0
+          image: distinv:4.0.0
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

@@ -8,6 +8,8 @@ or remove a log of a released protocol. To pin a new protocol, run:
 
 import lzma
 import sys
+from datetime import datetime, timedelta
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -20,15 +22,17 @@ from support.random_commands import OPENING, RandomCommands
 from distinv import calls
 from distinv.api.calls import Call, together
 from distinv.api.memos import set_memo
-from distinv.config import SharedLimits
+from distinv.config import SECOND, SharedLimits
 from distinv.entry import Ballot, Entry, EntryKind, make_entry
 from distinv.inventory.apply.machine import Applied, StateMachine
 from distinv.inventory.protocol.commands import AmendIfUnchanged, Archive, LineRow
-from distinv.inventory.protocol.history import fingerprint
+from distinv.inventory.protocol.history import ORDER_KEY, PAGE_KEY, fingerprint
 from distinv.inventory.protocol.operations.reservations import hash_of_lines
 from distinv.inventory.protocol.outcomes import Accepted, decode_outcome
 from distinv.model import datetime_of
 from distinv.wire.batch import (
+    CheckedCommand,
+    CheckedCredentialCommand,
     ClusterSettings,
     CredentialCommand,
     OlderClientCommand,
@@ -41,6 +45,7 @@ from distinv.wire.versions import Since
 
 FOLDER = Path(__file__).with_name("logs")
 RANDOM_LOGS = 3
+MINUTE_US = 60 * SECOND
 
 
 class PinnedLog(msgspec.Struct):
@@ -90,6 +95,10 @@ class LogWriter:
         self.append(kind(session, 1, 0, call.encode()))
         return self.machine.seq
 
+    def minutes_ago(self, minutes: int) -> datetime:
+        """Return a time that many minutes before the last entry."""
+        return datetime_of(self.machine.time_us - minutes * MINUTE_US)
+
 
 def random_log(seed: int, protocol: int, *, first: int | None = None) -> list[Entry]:
     """Return a log of the operations that a protocol has, with their rejections.
@@ -105,7 +114,8 @@ def random_log(seed: int, protocol: int, *, first: int | None = None) -> list[En
             append(ClusterSettings(protocol), OpenCommand(4, "upgrade"))
             commands.protocol = protocol
         call = commands.draw(machine.seq, machine.time_us) if number > 1 else OPENING
-        applied = append(SessionCommand(session, number, max(0, number - 5), call.encode()))
+        kind = CheckedCommand if commands.protocol >= Since.BOOKED_ONCE else SessionCommand
+        applied = append(kind(session, number, max(0, number - 5), call.encode()))
         if isinstance(outcome := decode_outcome(applied.result), Accepted):
             commands.saw(outcome)
     if protocol >= Since.INDEXES:
@@ -260,9 +270,95 @@ def third_scripted_log(protocol: int) -> list[Entry]:
     return log.entries
 
 
+def deliveries_log(protocol: int) -> list[Entry]:
+    """Return a log of the deliveries that protocol 12 rejects, and of some that it accepts."""
+    log = LogWriter()
+    log.append(ClusterSettings(protocol), OpenCommand(0, "upgrade"))
+    run = partial(log.run, kind=CheckedCommand)
+    run(OPENING)
+
+    # A delivery must say whether it belongs to an open record, unless its client is of 3.0.
+    run(calls.expect({"A": 50, "C": 9}, reference="PO-1"))
+    run(calls.receive({"A": 1}))
+    run(calls.receive({"A": 1}), name="till-1", kind=CheckedCredentialCommand)
+    run(calls.receive({"A": 1}), kind=SessionCommand)
+    run(calls.receive({"A": 1}, against="none"))
+
+    # A delivery note is rejected until its first booking is reversed.
+    note = calls.receive({"A": 10}, against="PO-1", reference="DN-1")
+    first = run(note)
+    run(calls.receive({"A": 4}, against="PO-1", reference="DN-2"))
+    run(note)
+    run(calls.reverse(first))
+    run(note)
+
+    # A backorder waits at the order's own location.
+    run(calls.backorder({"C": 9}))
+    run(calls.receive({"C": 9}, against="PO-1", location="back"))
+
+    # Only the second update has the order's version.
+    run(calls.expect({"B": 3}, reference="PO-2", if_version=1))
+    run(calls.expect({"B": 3}, reference="PO-2", if_version=0))
+
+    # Goods are dated shortly before a count.
+    run(calls.dispatch({"A": 2}, "main", "back", reference="truck-1"))
+    count = calls.set_on_hand("A", 30, force=True)
+    for record in "none", "PO-1":
+        run(count)
+        run(calls.receive({"A": 1}, against=record, occurred_at=log.minutes_ago(1)))
+    run(count)
+    run(calls.close_incoming("truck-1", goods="returned", occurred_at=log.minutes_ago(1)))
+
+    # Goods arrive before a dispatch whose time was stated, left out, or set by the live page.
+    run(calls.set_on_hand("B", 6, location="back", force=True), after_us=60 * MINUTE_US)
+    before_count = log.minutes_ago(10)
+    dispatch = partial(calls.dispatch, {"B": 1}, "main", "back")
+    left = before_count + timedelta(minutes=30, seconds=1)
+    run(dispatch(reference="truck-2", occurred_at=left), after_us=30 * MINUTE_US)
+    run(dispatch(reference="truck-3"))
+    run(dispatch(reference="truck-4", occurred_at=left, idempotency_key=f"{PAGE_KEY}1"))
+    for truck in "truck-2", "truck-3", "truck-4":
+        run(calls.receive({"B": 1}, against=truck, occurred_at=before_count))
+    run(calls.close_incoming("truck-2", goods="returned", occurred_at=before_count))
+    log.machine.close()
+    return log.entries
+
+
+def returns_log(protocol: int) -> list[Entry]:
+    """Return a log of the returns that protocol 12 rejects, and of some that it accepts."""
+    log = LogWriter()
+    log.append(ClusterSettings(protocol), OpenCommand(0, "upgrade"))
+    run = partial(log.run, kind=CheckedCommand)
+    run(OPENING)
+
+    # A receipt counts against its order until it is reversed.
+    run(calls.ship({"A": 2}, reference="1001"))
+    receipt = run(calls.receive({"A": 2}, reference="1001", reason="returned"))
+    run(calls.take_back("1001", {"A": 1}))
+    run(calls.reverse(receipt))
+    run(calls.take_back("1001"))
+
+    # An import has booked the return under its credit note.
+    sale = run(calls.ship({"B": 3}, reference="1002"))
+    key = f"{ORDER_KEY}CN-1"
+    run(calls.reverse(sale, {"B": 1}, reference="CN-1", reason="returned", idempotency_key=key))
+    run(calls.take_back("1002", {"B": 1}, reference="CN-1"))
+    run(calls.take_back("1002", {"B": 1}, reference="CN-2"))
+
+    # The goods have left from a location that is deleted.
+    run(calls.put_location("lot-1", sellable=True))
+    run(calls.receive({"C": 1}, location="lot-1"))
+    run(calls.ship({"C": 1}, location="lot-1", reference="1003"))
+    run(calls.delete_location("lot-1"))
+    run(calls.take_back("1003"))
+    run(calls.take_back("1003", location="main"))
+    log.machine.close()
+    return log.entries
+
+
 def logs_to_pin(protocol: int) -> list[list[Entry]]:
     random_logs = [random_log(seed, protocol) for seed in range(RANDOM_LOGS)]
-    scripts = scripted_log, second_scripted_log, third_scripted_log
+    scripts = scripted_log, second_scripted_log, third_scripted_log, deliveries_log, returns_log
     return [*[script(protocol) for script in scripts], *random_logs]
 
 

@@ -6,6 +6,7 @@ A server may meet such entries at any time: in its own journal, from its leader 
 import subprocess
 import sys
 from collections import Counter
+from contextlib import closing
 from pathlib import Path
 
 import msgspec
@@ -16,7 +17,10 @@ from released import LATEST, RELEASES, extract
 
 from distinv.errors import StoreDamaged
 from distinv.inventory.apply import holds, incoming
+from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol.operations.reservations import hash_of_lines
+from distinv.inventory.protocol.outcomes import DecodedRejection, decode_outcome
+from distinv.inventory.protocol.rejections import Reason
 from distinv.wire.versions import NEWEST_PROTOCOL, Since
 
 HERE = Path(__file__).parent
@@ -80,13 +84,18 @@ BROKEN_RULES = {
         "apply.incoming._line_in_current_unit",
         lambda row, item: row.lines.get(item.sku, incoming.NO_LINE),
     ),
+    "a checked command books goods once": (12, "apply.execution.Since.BOOKED_ONCE", 13),
+    "a command of 3.0 is not checked": (12, "apply.execution.SessionCommand.books_once", True),
 }
-"""Rules that come with an operation, and so never consult `Since`.
+"""Rules that come with an operation or a log command, and so change no earlier log.
 
 Each has its protocol, a name in `distinv.inventory`, and a value for that name that breaks it.
 """
 UNRELEASED_BROKEN_RULES = {}
 """The same for the unreleased protocol."""
+REJECTIONS_OF_PROTOCOL_12 = {
+    reason for reason in Reason if Reason.RETURN_WAS_RECEIVED <= reason <= Reason.INCOMING_VERSION
+}
 
 
 def replays_as_pinned(protocol: int) -> bool:
@@ -109,6 +118,16 @@ def digests_of_release(commit: str, logs: list, folders: pytest.TempPathFactory)
 @pytest.mark.parametrize("protocol", PINNED)
 def test_pinned_logs_give_their_digests(protocol: int) -> None:
     assert replays_as_pinned(protocol), f"a rule of protocol {protocol} has changed"
+
+
+def test_pinned_logs_of_protocol_12_reach_each_of_its_rejections() -> None:
+    outcomes = []
+    for log in load(12):
+        with closing(StateMachine()) as machine:
+            results = [applied.result for entry in log.entries for applied in machine.apply(entry)]
+        outcomes += [decode_outcome(result) for result in results if result]
+    reached = {outcome.reason for outcome in outcomes if isinstance(outcome, DecodedRejection)}
+    assert reached >= REJECTIONS_OF_PROTOCOL_12
 
 
 @pytest.mark.slow

@@ -40,7 +40,7 @@ spec:
                 defaultMode: 288  # 0440
           containers:
             - name: backup
-              image: distinv:3.0.0
+              image: distinv:4.0.0
               securityContext:
                 allowPrivilegeEscalation: false
                 readOnlyRootFilesystem: true

@@ -19,7 +19,7 @@ spec:
       persistentVolumeClaim: {claimName: CLAIM}
   containers:
     - name: distinv
-      image: distinv:3.0.0
+      image: distinv:4.0.0
       command: [sleep, infinity]
       securityContext:
         allowPrivilegeEscalation: false
