@@ -13,32 +13,16 @@ To watch an election, end the leader with `kill -9`; after Ctrl-C, it picks its 
 import argparse
 import logging
 import os
-import runpy
 import signal
 import sys
-from importlib import import_module
 from importlib.util import find_spec
 
 import anyio
 
 from distinv import Cluster, DistinvError
-from distinv.election.api import ElectionFactory
+from distinv.plugins.references import load_choice
 
 CLUSTER = os.environ.get("EXAMPLE_CLUSTER", "sandbox")
-
-
-def load_election(choice: str) -> str | ElectionFactory:
-    """Return the class that `file.py:Class` or `module:Class` names, or else a plugin's name."""
-    source, _, name = choice.rpartition(":")
-    if not source:
-        return choice
-    sys.path.append(os.path.dirname(source))  # For a module, this is the current directory.
-    try:
-        names = runpy.run_path(source) if source.endswith(".py") else vars(import_module(source))
-        factory: ElectionFactory = names[name]
-    except Exception as error:
-        sys.exit(f"cannot load the election {choice}: {type(error).__name__}: {error}")
-    return factory
 
 
 async def stop_on_signal(cluster: Cluster) -> None:
@@ -47,7 +31,8 @@ async def stop_on_signal(cluster: Cluster) -> None:
             await cluster.stop()  # A leader transfers its leadership first.
 
 
-async def main(data_dir: str, expect: int, election: str | ElectionFactory | None) -> None:
+async def main(data_dir: str, expect: int, choice: str | None) -> None:
+    election = load_choice("election", choice)  # This imports file.py:Class or module:Class.
     cluster = Cluster(CLUSTER, data_dir=data_dir, expect=expect, election=election)
     async with cluster, anyio.create_task_group() as tasks:
         if sys.platform != "win32":  # On Windows, Ctrl-C raises KeyboardInterrupt instead.
@@ -60,7 +45,7 @@ if __name__ == "__main__":
     parser = argparse.ArgumentParser(description="Run one server of a cluster.")
     parser.add_argument("data_dir", help="directory for this server's data")
     parser.add_argument("--expect", type=int, default=3, help="servers in a new cluster")
-    parser.add_argument("--election", type=load_election, help="such as ring, or file.py:Class")
+    parser.add_argument("--election", help="such as ring, or file.py:Class")
     parser.add_argument("--backend", choices=("asyncio", "trio"), default="asyncio")
     options = parser.parse_args()
     if find_spec(options.backend) is None:

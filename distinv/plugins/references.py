@@ -24,6 +24,8 @@ LOADED: dict[tuple[str, str], Any] = {}
 def load_choice(kind: str, choice: str | None) -> Any:
     """Return the factory that a reference names, and any other choice unchanged.
 
+    This runs the named code, so pass it only an option of your own command line.
+
     Raises:
         PluginError: The file, the module or the factory is missing, or the import fails.
     """
@@ -44,8 +46,14 @@ def load_choice(kind: str, choice: str | None) -> Any:
             f"unknown {kind} {choice.partition(':')[0]!r}; choose one of: {', '.join(installed)}, "
             "or give FILE.py:NAME or an importable MODULE:NAME"
         )
-    with blaming(kind, choice):
-        module = _import_file(source) if is_file else import_module(source)
+    try:
+        with blaming(kind, choice):
+            module = _import_file(source) if is_file else import_module(source)
+    except SystemExit:
+        raise PluginError(
+            f"cannot load the {kind}: {source} exits when it is imported; "
+            'put its script under `if __name__ == "__main__":`'
+        ) from None
     factory = getattr(module, name, None)
     if not callable(factory):
         raise PluginError(f"cannot load the {kind}: {source} has no class or function {name!r}")

@@ -75,6 +75,7 @@ def test_installed_plugin_wins_over_a_module_of_its_name(choice: str) -> None:
         ("mine.py:Rong", "mine.py has no class or function 'Rong'"),
         ("mine:__name__", "mine has no class or function '__name__'"),
         ("broken.py:Ring", "ModuleNotFoundError: No module named 'gone'"),
+        ("script.py:Ring", "script.py exits when it is imported"),
     ],
 )
 @pytest.mark.parametrize("command", ["serve --cluster unused --data data", "demo", "simulate"])
@@ -83,6 +84,7 @@ def test_bad_reference_is_a_usage_error(
 ) -> None:
     Path("mine.py").write_text(TELLTALE)
     Path("broken.py").write_text("import gone\n")
+    Path("script.py").write_text("raise SystemExit(0)\n")
     ran = distinv(*command.split(), "--election", reference)
     assert (ran.status, message in ran.err.splitlines()[-1]) == (2, True), ran.err
     assert not Path("data").exists()

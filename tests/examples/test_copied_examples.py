@@ -141,6 +141,15 @@ def test_node_takes_an_election_from_a_file_or_a_module(source: str, tmp_path: P
         assert [server.election for server in client.status()] == ["LowestId"]
 
 
+@pytest.mark.slow
+def test_node_prefers_an_installed_election_to_a_module_of_its_name(tmp_path: Path) -> None:
+    (tmp_path / "node").mkdir()
+    (tmp_path / "node/ring.py").write_text("open('imported', 'w').close()\n")
+    with copied(tmp_path, "unused", "node", "data", "--election", "ring:Mine") as node:
+        assert "unknown election 'ring:Mine'" in output_of(node, status=1)
+    assert not (tmp_path / "node/imported").exists()
+
+
 def test_node_names_the_extra_for_trio(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "trio", None)
     monkeypatch.setattr(sys, "argv", ["node.py", str(tmp_path), "--backend", "trio"])

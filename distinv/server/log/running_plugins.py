@@ -168,8 +168,8 @@ class RunningPlugins:
             steps = f"run `{switch} {own}`"
         else:
             steps = (
-                f"give it a NAME in a distinv_{kind}s hook, start every server with "
-                f"plugins=[module], and run `{switch} NAME`"
+                f"give it a NAME in a distinv_{kind}s hook, install it on every server "
+                f"or pass it in plugins=[module], and run `{switch} NAME`"
             )
         return f"To use {own}, {steps}. Otherwise, remove the option"
 
