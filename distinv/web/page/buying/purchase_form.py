@@ -23,7 +23,7 @@ from distinv.web.page.buying.incoming import RECORD, is_outdated, read_record
 from distinv.web.page.frame.language import FormError
 from distinv.web.page.frame.visit import READ_TIMEOUT_S, PageRoute, Visit, new_key
 from distinv.web.page.goods import header
-from distinv.web.page.stock.item_supplier import suppliers_by_sku
+from distinv.web.page.stock.item_supplier import supplier_names
 from distinv.web.problems import RequestError
 
 _PATH = "/ui/incoming/order"
@@ -115,7 +115,7 @@ async def _show(visit: Visit, form: _Form) -> Response:
     if form.order is None and not form.number:
         form.number = str(await _next_number(visit))
     received = {line.sku: line.received for line in form.order.lines} if form.order else {}
-    suppliers = await suppliers_by_sku(visit)
+    suppliers = await supplier_names(visit)
     return visit.render("buying/purchase_form", form=form, received=received, suppliers=suppliers)
 
 

@@ -14,7 +14,7 @@ from distinv.model import Item, Reorder
 from distinv.web.page.frame.language import FormError
 from distinv.web.page.frame.typed_quantities import typed_quantity
 from distinv.web.page.frame.visit import READ_TIMEOUT_S, PageRoute, Visit
-from distinv.web.page.stock.item_supplier import named_supplier, suppliers_by_sku, with_supplier
+from distinv.web.page.stock.item_supplier import named_supplier, supplier_names, with_supplier
 
 _LOCATIONS_MAX = 10
 """A shop with more locations edits them one at a time, because each takes a query."""
@@ -53,7 +53,7 @@ async def _show(visit: Visit) -> Response:
         "buying/reorder_rules",
         item=item,
         stored=stored,
-        suppliers=await suppliers_by_sku(visit),
+        suppliers=await supplier_names(visit),
         fields=visit.form or fields,
         has_many_locations=len(visit.locations()) > _LOCATIONS_MAX,
     )

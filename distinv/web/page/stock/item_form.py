@@ -24,7 +24,7 @@ from distinv.web.page.frame.typed_quantities import typed_quantity
 from distinv.web.page.frame.visit import READ_TIMEOUT_S, PageRoute, Visit
 from distinv.web.page.goods.kits import kits_with
 from distinv.web.page.stock import deleting, part_fields
-from distinv.web.page.stock.item_supplier import named_supplier, suppliers_by_sku, with_supplier
+from distinv.web.page.stock.item_supplier import named_supplier, supplier_names, with_supplier
 
 Fields: TypeAlias = Mapping[str, str]
 """The values of an item as text, by the name of the form's field."""
@@ -165,7 +165,7 @@ async def _render(
         may_correct=may_correct,
         proposed_scales=_PROPOSED_SCALES,
         limits=LIMITS,
-        suppliers=await suppliers_by_sku(visit),
+        suppliers=await supplier_names(visit),
         part_rows=part_fields.shown_rows(fields["parts"]),
         part_rows_max=part_fields.ROWS_MAX,
         is_part=bool(item and kits_with(visit.stock.copy, item.sku)),

@@ -1,5 +1,6 @@
 """An item's supplier: its attribute `supplier`, or else the supplier of its latest order."""
 
+from collections.abc import Iterable, Mapping
 from functools import partial
 from operator import attrgetter
 from weakref import WeakKeyDictionary
@@ -14,12 +15,30 @@ from distinv.web.page.frame.visit import READ_TIMEOUT_S, Visit
 
 _ORDERED_FROM: WeakKeyDictionary[StockCopy, tuple[int, dict[str, str]]] = WeakKeyDictionary()
 """The last result of `_latest_suppliers`, and the `ordered_at` for which it holds."""
+_SUPPLIERS: WeakKeyDictionary[StockCopy, tuple[object, dict[str, str]]] = WeakKeyDictionary()
+"""The last result of `suppliers_by_sku`, after the inputs for which it holds."""
 
 
-async def suppliers_by_sku(visit: Visit) -> dict[str, str]:
+async def supplier_names(visit: Visit) -> set[str]:
+    suppliers = await suppliers_by_sku(visit)
+    return set(suppliers.values())
+
+
+async def suppliers_by_sku(visit: Visit) -> Mapping[str, str]:
     """Return the items' suppliers. Names that differ only in case get the same spelling."""
-    suppliers = dict(await _latest_suppliers(visit))
-    for item in visit.stock.copy.items.values():
+    ordered_from = await _latest_suppliers(visit)
+    copy = visit.stock.copy
+    inputs = ordered_from, copy.item_changes
+    known_inputs, suppliers = _SUPPLIERS.get(copy, (None, {}))
+    if inputs != known_inputs:
+        suppliers = _with_named_suppliers(ordered_from, copy.items.values())
+        _SUPPLIERS[copy] = inputs, suppliers
+    return suppliers
+
+
+def _with_named_suppliers(ordered_from: dict[str, str], items: Iterable[Item]) -> dict[str, str]:
+    suppliers = dict(ordered_from)
+    for item in items:
         if name := named_supplier(item):
             suppliers[item.sku] = name
     spellings = {name.casefold(): name for name in sorted(set(suppliers.values()), reverse=True)}

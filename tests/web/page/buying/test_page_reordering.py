@@ -287,6 +287,19 @@ async def test_item_form_sets_the_supplier_and_keeps_the_rest(shop):
         assert "Supplier Clay" in await create()
 
 
+async def test_suggested_suppliers_follow_the_items_and_the_orders(shop):
+    async def suggested():
+        return re.findall('<option value="(Clay|Wood)">', await shop.text("/ui/new-item"))
+
+    assert await suggested() == []
+    await shop.client.put_item("CUP", attributes={"supplier": "Clay"})
+    assert await suggested() == ["Clay"]
+    await shop.client.expect({"MUG": 9}, reference="PO-7", supplier="Wood")
+    assert await suggested() == ["Clay", "Wood"]
+    await shop.client.delete_item("CUP")
+    assert await suggested() == ["Wood"]
+
+
 async def test_stock_and_an_item_show_incoming_goods_only_if_there_are_any(shop):
     for path, section in ("/", "articles"), (MUG, "levels"):
         assert "Incoming" not in cells((await opened(shop, path)).html, section)[0]
