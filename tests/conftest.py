@@ -2,6 +2,7 @@
 
 import fcntl
 import gc
+import logging
 import os
 import sys
 import tempfile
@@ -68,6 +69,19 @@ def own_state_folder(tmp_path_factory: pytest.TempPathFactory) -> Generator[None
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("XDG_STATE_HOME", str(folder))
         yield
+
+
+@pytest.fixture(autouse=True)
+def own_log_settings() -> Generator[None]:
+    """Undo the logging setup of a command that a test runs in this process.
+
+    Its handler would write to that test's closed stderr, and report each failure to a later test's.
+    """
+    logger = logging.getLogger("distinv")
+    handlers, level = logging.root.handlers.copy(), logger.level
+    yield
+    logging.root.handlers = handlers
+    logger.setLevel(level)
 
 
 @pytest.fixture(scope="session", autouse=True)
