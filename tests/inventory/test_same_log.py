@@ -18,7 +18,7 @@ from distinv.inventory.protocol.commands import Command
 from distinv.inventory.protocol.outcomes import Accepted, TextRejection
 from distinv.model import Change, Progress
 from distinv.testing.reference.model import Operation, ReferenceModel, build, plain
-from distinv.wire.batch import ClusterSettings, SessionCommand
+from distinv.wire.batch import CheckedCommand, ClusterSettings, SessionCommand
 from distinv.wire.shared_limits import encode_limits as shared_limits
 from distinv.wire.versions import NEWEST_PROTOCOL
 
@@ -96,7 +96,7 @@ def check_side_activities(batches: list[Batch]) -> None:
         for several, key in commands:
             number += 1
             command = build(several, key).encode()
-            sent.append(SessionCommand(session, number, number, command))
+            sent.append(CheckedCommand(session, number, number, command))
         results = log.append(*sent)
         assert log.replay(busy) == results
         for (several, key), result in zip(commands, map(outcome, results), strict=True):
