@@ -23,6 +23,8 @@ from distinv.testing.reference.state import Effects, State
 
 _NO_SALE_REASONS = ("damaged", "expired", "shrinkage", "own use", "transfer", "returned")
 _PUT_BACK_REASONS = ("returned", "cancelled", "canceled")
+_COMMANDS_MAX = 500
+"""The number of commands that can share an order's reference."""
 
 
 def draw_shipments(draw: Draw) -> list[Operation]:
@@ -60,6 +62,8 @@ def take_back(
     restock: bool = True,
 ) -> None:
     """Reverse the shipments of an order, newest first, until they cover the lines."""
+    if _count_commands(state, order) > _COMMANDS_MAX:
+        raise Rejection("too_many_lines")
     parcels = _parcels(state, order)
     if not parcels:
         raise Rejection("not_found")
@@ -89,6 +93,14 @@ def take_back(
             wanted -= share
             reversal = plan_return(state, seq, share, location, restock)
             book_reversal(state, reversal, goes_elsewhere=location is not None or not restock)
+
+
+def _count_commands(state: State, reference: str) -> int:
+    """Return the number of commands that have a reference, whether or not they have moved goods."""
+    return sum(
+        any(about["reference"] == reference for about in effects.operations + effects.entries)
+        for effects in state.history.values()
+    )
 
 
 def _is_for(order: str, about: Row) -> bool:

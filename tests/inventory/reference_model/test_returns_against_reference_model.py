@@ -70,3 +70,15 @@ def test_store_and_model_agree_on_returns_before_and_after_an_upgrade(seed):
             expected = model.execute(operations, key).receipt
             assert receipt_of(log, operations, key) == expected, operations
         assert log.machine.problems() == []
+
+
+def test_store_and_model_refuse_a_return_once_its_reference_has_over_500_commands():
+    sale = [("purchase", {"lines": {"A": 1}, "reference": "walk-in", "happened": True})]
+    take_back = [("take_back", {"order": "walk-in", "lines": {"A": 1}})]
+    model = ReferenceModel()
+    with TillLog() as log:
+        model.pass_time(log.now_us)
+        for operations in OPENING, *[sale] * 500, take_back, take_back:
+            receipt = receipt_of(log, operations, None)
+            assert receipt == model.execute(operations).receipt
+    assert receipt["code"] == "too_many_lines"
