@@ -67,18 +67,7 @@ def take_back(
     parcels = _parcels(state, order)
     if not parcels:
         raise Rejection("not_found")
-    left = _total(parcels)
-    received = _received(state, order)
-    if lines:
-        parts = in_parts(state, lines, by_sku(left), knows_kits=True)
-        wanted = Counter(placed(sums(parts, NO_LOCATION), left, MAIN))
-        if state.books_once and not _has_archived_parcel(state, order):
-            _check_not_received(wanted, left, received)
-        check_within(wanted, left)
-    elif _has_archived_parcel(state, order) or received & by_sku(left):
-        raise Rejection("rejected")
-    elif not (wanted := left):
-        raise Rejection("quantity_exceeded", shortages=[])
+    wanted = _wanted(state, order, lines, _total(parcels))
     is_correction = state.about["reason"].lower() == "correction"
     if state.books_once and not is_correction:
         _check_not_imported(state, order, by_sku(wanted), has_lines=bool(lines))
@@ -93,6 +82,25 @@ def take_back(
             wanted -= share
             reversal = plan_return(state, seq, share, location, restock)
             book_reversal(state, reversal, goes_elsewhere=location is not None or not restock)
+
+
+def _wanted(
+    state: State, order: str, lines: Lines | None, left: Counter[LevelKey]
+) -> Counter[LevelKey]:
+    """Return the units to take back, by the level that they left."""
+    received = _received(state, order)
+    if not lines:
+        if _has_archived_parcel(state, order) or received & by_sku(left):
+            raise Rejection("rejected")
+        if not left:
+            raise Rejection("quantity_exceeded", shortages=[])
+        return left
+    parts = in_parts(state, lines, by_sku(left), knows_kits=True)
+    wanted = Counter(placed(sums(parts, NO_LOCATION), left, MAIN))
+    if state.books_once and not _has_archived_parcel(state, order):
+        _check_not_received(wanted, left, received)
+    check_within(wanted, left)
+    return wanted
 
 
 def _count_commands(state: State, reference: str) -> int:
