@@ -18,14 +18,15 @@ RELEASES = {
     9: "c2e1603c",
     10: "fa33fc67",
     11: "7562d13e",
+    12: "cf1ab5c0",
 }
 """The commit that released each protocol."""
 LATER_RELEASES = {"0.10": "0082b5ef", "1.0": "8ffba8f1", "1.1": "7942bd67"}
 """The commits of the releases that kept the protocol of 0.9.0."""
 LATEST = RELEASES[max(RELEASES)]
 """The commit of the latest release."""
-CONNECTING = (RELEASES[11],)
-"""The commits of the releases whose clients and servers can connect to the current ones."""
+CONNECTING = (RELEASES[11], RELEASES[12])
+"""The releases whose clients and servers can connect to the current ones, oldest first."""
 REPOSITORY = os.environ.get("DISTINV_REPOSITORY", Path(__file__).parents[2])
 """The git repository. CI tests a copy without history, and sets this to the original."""
 
