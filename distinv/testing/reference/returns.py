@@ -198,6 +198,18 @@ def _check_not_received(
 def _check_not_imported(state: State, order: str, asked: Counter[str], *, has_lines: bool) -> None:
     """Reject goods that an import of orders has returned under the same reference."""
     reference = state.about["reference"] or order
+    imported = _imported_returns(state, order, reference)
+    has_own_reference = reference != order
+    if has_own_reference and imported & asked:
+        raise Rejection("rejected")
+    # All returns of an order can share its number, so there a larger one is another return.
+    is_any_line_imported = any(units <= imported[sku] for sku, units in asked.items())
+    if has_lines and is_any_line_imported:
+        raise Rejection("rejected")
+
+
+def _imported_returns(state: State, order: str, reference: str) -> Counter[str]:
+    """Return the units that imports of orders have put back under a reference, by item."""
     sales = _parcels(state, order)
     imported: Counter[str] = Counter()
     for seq, effects in state.history.items():
@@ -207,10 +219,7 @@ def _check_not_imported(state: State, order: str, asked: Counter[str], *, has_li
             entries += [entry for entry in effects.entries if entry["kind"] == "receive"]
             own = [entry for entry in entries if entry["reason"] == "returned"]
             imported += _still_added(state, seq, own, reference)
-    if reference != order and imported & asked:
-        raise Rejection("rejected")
-    if has_lines and any(units <= imported[sku] for sku, units in asked.items()):
-        raise Rejection("rejected")
+    return imported
 
 
 def _has_archived_parcel(state: State, order: str) -> bool:
