@@ -1,5 +1,6 @@
 """Tests for `distinv import`, `export` and `verify`."""
 
+import csv
 import sqlite3
 from collections.abc import Callable
 from pathlib import Path
@@ -7,7 +8,6 @@ from typing import TypeAlias
 
 import pytest
 from support.cli.command_line import CommandLine, stocked
-from support.files.exports import without_time
 
 from distinv import ImportReport, InventoryStore, LineError
 from distinv.cli.files.report import summary_of
@@ -187,7 +187,10 @@ def test_export_writes_a_file_and_reports_its_seq_and_digest(
     file = tmp_path / "stock.csv"
     reported = shop("export", str(file), "--json").json
     assert reported["digest"] == shop("digest", "--json").json["digest"]
-    assert '"export-1","main",7\n' in without_time(file)
+    # Other tests add locations to this shop, and an unsellable one adds a column to the file.
+    with file.open(encoding="utf-8", newline="") as lines:
+        (row,) = (row for row in csv.DictReader(lines) if row["sku"] == "export-1")
+    assert (row["location"], row["on_hand"]) == ("main", "7")
     assert f"{reported['rows']} rows at seq {reported['seq']}" in shop("export", str(file)).out
     assert shop("export", "-").status == 2
 

@@ -3,7 +3,6 @@
 import os
 import subprocess
 import sys
-from datetime import UTC, datetime
 from types import SimpleNamespace
 
 import pytest
@@ -24,7 +23,7 @@ pytestmark = [
 expect.set_options(timeout=30_000)
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def shop():
     web = [sys.executable, "-m", "distinv", "web", "--bind", "127.0.0.1:0"]
     with (
@@ -64,9 +63,6 @@ def page(shop, browser):
         expect(page.locator("#articles")).to_contain_text("LONG")
         yield page
         assert problems == []
-    for count in list(shop.client.iter_counts()):
-        if count.state == "open":  # Its lines would block those of the next test's stocktake.
-            shop.client.discard_count(count)
 
 
 def test_page_stays_live_through_leader_and_quorum_loss(shop, page):
@@ -248,7 +244,6 @@ def test_scanned_lines_survive_a_reload_a_lost_response_and_a_crash(shop, screen
     expect(screen.locator("#booked")).to_contain_text("Undone.")
     expect(quantity(screen, "4006381333931")).to_have_value("1")
     assert shop.client.available("MUG") == before
-    shop.call(leader.start)
 
 
 def test_sales_queued_in_an_outage_stay_apart_and_show_their_state(shop, screen):
@@ -414,9 +409,7 @@ def test_upload_shows_the_tick_of_its_kind_and_a_change_needs_a_new_preview(shop
     page.locator("[name=kind][value=orders]").check()
     expect(happened).to_be_visible()
     happened.uncheck()
-    # Other tests have counted in this shop, so lines without a time would get a question.
-    now = datetime.now(UTC).isoformat()
-    content = f"order,sku,quantity,occurred_at\nA,TEE,2,{now}\nB,MUG,1,{now}\n".encode()
+    content = b"order,sku,quantity\nA,TEE,2\nB,MUG,1\n"
     file = {"name": "kasse.csv", "mimeType": "text/csv", "buffer": content}
     page.locator("[type=file]").set_input_files(file)
     page.locator("#upload button").click()
@@ -458,8 +451,7 @@ def test_large_file_for_the_web_shop_is_downloaded_and_the_answer_is_not_kept(sh
     rows = [rows.replace("High Street", f"branch {number}") for number in range(50)]
     for number in range(50):
         shop.client.put_location(f"branch {number}")
-    page = browser.new_page(viewport={"width": 390, "height": 844})
-    try:
+    with browser.new_page(viewport={"width": 390, "height": 844}) as page:
         page.goto(f"{shop.url}/ui/files")
         page.get_by_role("link", name="Send the stock to your web shop").click()
         assert Axe().run(page).violations_count == 0
@@ -480,7 +472,3 @@ def test_large_file_for_the_web_shop_is_downloaded_and_the_answer_is_not_kept(sh
         assert Axe().run(page).violations_count == 0
         page.go_back()
         expect(page.locator("[name=has_all_orders][value=yes]")).not_to_be_checked()
-    finally:
-        page.close()
-        for number in range(50):
-            shop.client.delete_location(f"branch {number}")
