@@ -1,26 +1,21 @@
 """The view Incoming: the list of purchase orders and shipments, a record's page, and Close."""
 
 import re
-from collections import Counter
 from collections.abc import Iterable
-from contextlib import suppress
 from datetime import date, datetime, timedelta
-from typing import Literal, NamedTuple
+from typing import Literal
 
 from starlette.responses import Response
 
 from distinv import calls
 from distinv._util.collation import folded, natural_key
 from distinv.api.backend import backend_of
-from distinv.api.history.commands import PastEffect
-from distinv.api.history.names import SALE_ENTRY_KINDS
-from distinv.api.history.reading import read_command
 from distinv.api.history.surplus import count_with_surplus
 from distinv.api.sending import send
 from distinv.errors import DistinvError, InvalidRequest, UnknownIncoming
-from distinv.inventory.protocol.incoming import IncomingChange
-from distinv.model import Incoming, LedgerEntry, Level, Receipt
+from distinv.model import Incoming, Level, Receipt
 from distinv.web.idempotency import is_stored
+from distinv.web.page.buying.record_movements import movements_of
 from distinv.web.page.frame.language import FormError
 from distinv.web.page.frame.listing import ROWS, FilteredRows, Row, cooperatively, page_number
 from distinv.web.page.frame.visit import READ_TIMEOUT_S, PageRoute, Visit, new_key
@@ -31,12 +26,6 @@ RECORD = "/ui/incoming/record"
 _FILE_NAME_CHARS = 60
 
 type _Goods = Literal["lost", "returned"]
-
-
-class _Movement(NamedTuple):
-    entry: LedgerEntry
-    change: IncomingChange
-    cause: PastEffect
 
 
 def routes() -> list[PageRoute]:
@@ -135,7 +124,7 @@ async def _show(visit: Visit) -> Response:
     return visit.render(
         "buying/incoming_record",
         record=record,
-        movements=await _movements(visit, record),
+        movements=await movements_of(visit, record),
         shop=backend.cluster_name,
         uncovered=uncovered,
         today=today,
@@ -146,39 +135,6 @@ async def _show(visit: Visit) -> Response:
         surplus_at_destination=surplus_at_destination,
         surplus_at_source=surplus_at_source,
     )
-
-
-async def _movements(visit: Visit, record: Incoming) -> list[_Movement]:
-    """Search the items' ledgers, because deliveries have the references of their notes."""
-    unexplained = Counter[str]()
-    for line in record.lines:
-        unexplained[line.sku] = line.expected - line.outstanding if record.source else line.received
-    found: dict[int, list[_Movement]] = {}
-    with suppress(InvalidRequest):  # The record's last change may be archived.
-        # One delivery explains many lines, whose ledgers are then skipped.
-        for sku in (line.sku for line in record.lines if unexplained[line.sku]):
-            ledger = visit.client.iter_ledger(sku=sku, until=record.version, newest_first=True)
-            async for entry in ledger:
-                if entry.kind not in SALE_ENTRY_KINDS and entry.seq not in found:
-                    found[entry.seq] = await _movements_at(visit, entry, record.reference)
-                    for movement in found[entry.seq]:
-                        unexplained.subtract(movement.change.moved)
-                if not unexplained[sku] or entry.at < record.created_at:
-                    break
-    return [movement for seq in sorted(found) for movement in found[seq]]
-
-
-async def _movements_at(visit: Visit, entry: LedgerEntry, reference: str) -> list[_Movement]:
-    command = await read_command(backend_of(visit.client), entry.seq, containing=reference)
-    effects = command.effects if command else ()
-    movements = []
-    for index, effect in enumerate(effects):
-        change = effect.subject
-        if isinstance(change, IncomingChange) and change.figure != "expected":
-            # A record changes before the movement that belongs to it.
-            cause = next((later for later in effects[index:] if later.is_operation), effect)
-            movements.append(_Movement(entry, change, cause))
-    return [movement for movement in movements if movement.change.row.reference == reference]
 
 
 def _closing_choices(visit: Visit, record: Incoming) -> list[_Goods]:
