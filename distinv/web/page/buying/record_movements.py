@@ -10,6 +10,7 @@ from datetime import datetime
 from functools import partial
 from typing import NamedTuple
 
+from distinv.api import query_builders
 from distinv.api.backend import backend_of
 from distinv.api.history.commands import PastCommand, PastEffect
 from distinv.api.history.names import SALE_ENTRY_KINDS
@@ -18,11 +19,11 @@ from distinv.api.paging import PAGE_ROWS
 from distinv.errors import InvalidRequest
 from distinv.inventory.protocol.incoming import IncomingChange
 from distinv.model import Incoming, datetime_of
-from distinv.web.page.frame.visit import Visit
+from distinv.web.page.frame.visit import READ_TIMEOUT_S, Visit
 
 _FIRST_PAGE_ROWS = 25
 """Most searches end after a few entries. Each further page is larger."""
-_PAGE_GROWTH = 3
+_PAGE_GROWTH = 8
 
 
 class Movement(NamedTuple):
@@ -33,7 +34,10 @@ class Movement(NamedTuple):
 
 
 async def movements_of(visit: Visit, record: Incoming) -> list[Movement]:
-    """Return the record's movements that are not archived, oldest first."""
+    """Return the record's movements, oldest first.
+
+    Archived movements are missing. A delivery that was undone completely can be missing too.
+    """
     search = _Search(visit, record)
     with suppress(InvalidRequest):  # The record's last change may be archived.
         await search.run()
@@ -54,11 +58,19 @@ class _Search:
     async def run(self) -> None:
         if self._unexplained_sku() is None:
             return
-        await self._read(self._record.version)  # The last change is often the only delivery.
+        unread = {self._record.version}  # The last change is often the only delivery.
+        while unread:
+            for seq in unread:
+                await self._read(seq)
+            await self._search_ledgers()
+            unread = await self._unread_reversals()
+
+    async def _search_ledgers(self) -> None:
         # A delivery has many items, so reading it can end or reopen the search for another one.
+        # The loop ends, because each command is read only once.
         while sku := self._unexplained_sku():
             await self._search_ledger(sku)
-            del self._unexplained[sku]  # Any rest has arrived in archived history.
+            del self._unexplained[sku]  # Units that are still unexplained are in the archive.
 
     def _unexplained_sku(self) -> str | None:
         return next((sku for sku, units in self._unexplained.items() if units), None)
@@ -78,6 +90,17 @@ class _Search:
                 return
             rows = min(rows * _PAGE_GROWTH, PAGE_ROWS)
             page = await ledger(limit=rows, after=page.next)
+
+    async def _unread_reversals(self) -> set[int]:
+        """Find undone lines that the figures hide, because the same quantity has arrived again."""
+        version = self._record.version
+        earlier = [seq for seq, movements in self.found.items() if movements and seq < version]
+        if not earlier:
+            return set()
+        query = query_builders.last_reversals(earlier, READ_TIMEOUT_S)
+        reversals = await backend_of(self._client).query(query)
+        # A reversal after `version` is newer than the figures that the page shows.
+        return {seq for seq in reversals if 0 < seq < version and seq not in self.found}
 
     async def _read(self, seq: int) -> None:
         reference = self._record.reference

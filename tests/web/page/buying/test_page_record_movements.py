@@ -12,7 +12,7 @@ from distinv.testing import jumping_clock
 
 pytestmark = [pytest.mark.anyio, pytest.mark.slow]
 
-EARLIER_SALES = 200
+EARLIER_SALES = 300
 
 
 @pytest.fixture
@@ -94,6 +94,15 @@ async def test_delivery_is_listed_with_the_undoing_of_any_of_its_lines(shop, cli
     await client.reverse(first.seq, lines={undone: 2}, reason="correction", reference="oops")
     await client.receive({kept: 1}, against="PO-7", reference="DN-2")
     assert await listed(shop) == ["Delivery DN-1", "Undone oops", "Delivery DN-2"]
+
+
+async def test_undone_line_does_not_stand_in_for_its_second_delivery(shop, client):
+    await client.expect({"FLOUR": 9, "MUG": 9}, reference="PO-7", update=True)
+    first = await client.receive({"FLOUR": 2, "MUG": 2}, against="PO-7", reference="DN-1")
+    await client.reverse(first.seq, lines={"MUG": 2}, reason="correction", reference="oops")
+    await client.receive({"MUG": 2}, against="PO-7", reference="DN-2")
+    await client.receive({"FLOUR": 1}, against="PO-7", reference="DN-3")
+    assert await listed(shop) == ["Delivery DN-1", "Undone oops", "Delivery DN-2", "Delivery DN-3"]
 
 
 async def test_closing_an_order_is_no_movement(shop, client):
